@@ -114,7 +114,7 @@ prepare_machine() {
 }
 
 # These need both processors for their load, or measure memory.
-alone='^Test(Core|Deploys|OlderSwarm|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
+alone='^Test(Core|Deploys|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
 # The other areas. Builds run at a low priority: beside other labs they starve, and take many times as long. The
 # lab with systemd has a stage of its own.
 mapfile -t together < <(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|systemd)$')

@@ -46,7 +46,7 @@ func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]s
 		l.errorAbout(at, "%s: deploy.labels has %s, too: keep one of them", backupKey, state.LabelVolumeBackup)
 	case value == true, value == false, value == "true", value == "false":
 		labels[state.LabelVolumeBackup] = fmt.Sprint(value)
-	default: // other tools may use the key, and earlier releases ignored it
+	default: // other tools may use the key, too
 		l.noteAbout(at,
 			"%s has no effect unless it is true or false: set the interval and retention in %s", backupKey, copiesKey)
 	}

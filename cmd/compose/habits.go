@@ -15,8 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Corrections are the settings that Compose gives a service's containers, but `docker stack deploy` and meshswarm 0.3
-// do not. They are kept out of the spec, so that a deploy can leave them out instead of replacing running tasks.
+// Corrections are the settings that Compose gives a service's containers, but `docker stack deploy` does
+// not. They are kept out of the spec, so that a deploy can leave them out instead of replacing running tasks.
 type Corrections struct {
 	// NoEntrypoint is set for `entrypoint: []` and `entrypoint: ""`.
 	NoEntrypoint bool

@@ -3,7 +3,6 @@ package compose
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -52,19 +51,6 @@ func (p sitePlaces) position(path ...string) string {
 		return place.at
 	}
 	return p.position(path[:len(path)-1]...)
-}
-
-// PlaceOf returns the position for an error about the service, as "compose.yaml:12: ", or "". If the error names a
-// site, it is the position of that site or of its option.
-//
-// Deprecated: PlaceOf depends on the wording of the message. Look up "ROUTE OPTION" of a state.SiteError in SitesAt.
-func (s *Service) PlaceOf(message string) string {
-	route, rest, _ := strings.Cut(strings.TrimPrefix(message, "site "), " ")
-	option := regexp.MustCompile(`\b(auth-url|dns|default)\b`).FindString(rest)
-	if at := s.SitesAt[strings.TrimSuffix(route, ":")+" "+option]; at != "" || s.At == "" {
-		return at
-	}
-	return s.At + ": "
 }
 
 // optionPositions returns the positions of sites and of the options that a state.SiteError names, by "ROUTE OPTION".

@@ -208,15 +208,3 @@ func TestSitesOfTheManual(t *testing.T) {
 		}
 	}
 }
-
-// TestPlaceOf: the method keeps the behavior that 0.4 has released.
-func TestPlaceOf(t *testing.T) {
-	s := Service{At: "f:1", SitesAt: map[string]string{"a.test ": "f:2: ", "a.test dns": "f:3: "}}
-	for message, want := range map[string]string{
-		"no site": "f:1: ", "site a.test: no secret": "f:2: ", "site a.test: the option dns needs more": "f:3: ",
-	} {
-		if got := s.PlaceOf(message); got != want {
-			t.Errorf("%q: got %q, want %q", message, got, want)
-		}
-	}
-}

@@ -10,7 +10,7 @@ import (
 )
 
 // swapLabels returns the labels for memswap_limit and mem_swappiness. Values that Docker would refuse get a note,
-// because earlier versions have deployed such files. r may be nil.
+// because `docker stack deploy` ignores these keys. r may be nil.
 func (l *load) swapLabels(name string, s *types.ServiceConfig, r *swarm.ResourceRequirements) map[string]string {
 	labels := map[string]string{}
 	var memory int64

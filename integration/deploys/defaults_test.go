@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -37,14 +35,10 @@ func TestSameFiles(t *testing.T) {
 }
 
 // anyFiles returns a random Compose file, in which STACK stands for the stack's name. It asks for no tasks, so its
-// deploys take no time. It has only labels that a command of the level accepts.
-func anyFiles(r *rand.Rand, level int) string {
+// deploys take no time.
+func anyFiles(r *rand.Rand) string {
 	labels := []string{"", "", "meshswarm.update.order: auto", "meshswarm.volumes.placement: per-node",
 		"meshswarm-stack.habits: names", "meshswarm-stack.keep-unnamed: 'false'"}
-	labels = slices.DeleteFunc(labels, func(label string) bool {
-		key, value, _ := strings.Cut(label, ": ")
-		return !feature.OfLabel(key, value).At(level)
-	})
 	pick := func(choices ...string) string { return choices[r.IntN(len(choices))] }
 	text := pick("", "", "", "x-safe-deploys: false\n") + "volumes: {data: }\nservices:\n"
 	for _, key := range []string{"a", "b"}[:1+r.IntN(2)] {
@@ -57,15 +51,14 @@ func anyFiles(r *rand.Rand, level int) string {
 	return text
 }
 
-// testAnyPast gives a stack a random past of deploys by any release, rollbacks and adoptions. After a last deploy, it
-// must have the settings of a stack that began with the same files.
+// testAnyPast gives a stack a random past of deploys by the last release and this one, rollbacks and adoptions.
+// After a last deploy, it must have the settings of a stack that began with the same files.
 func testAnyPast(t *testing.T, l *lab.Lab, seed int) {
 	r := rand.New(rand.NewPCG(uint64(seed), 91))
 	stack, fresh := fmt.Sprint("past", seed), fmt.Sprint("fresh", seed)
 	run := func(by *lab.Lab, files, flags, stack string) (string, int) {
 		return try(t, by, strings.ReplaceAll(files, "STACK", stack), strings.Fields(deploy+flags+" "+stack)...)
 	}
-	older := slices.DeleteFunc(releases.Selected(), func(r releasedtest.Release) bool { return r.Level < hooksLevel })
 	var files string
 	isToday, exists := false, false
 	for range 2 + r.IntN(5) {
@@ -77,13 +70,13 @@ func testAnyPast(t *testing.T, l *lab.Lab, seed int) {
 			t.Logf("a rollback:\n%s", out)
 			continue
 		case step <= 2:
-			release, command := older[r.IntN(len(older))], *l
+			release, command := releasedtest.Last(), *l
 			command.Binary = releases.Program(t, release.Commit)
-			files = anyFiles(r, release.Level)
+			files = anyFiles(r)
 			out, code = run(&command, files, "--prune --quiet", stack)
 			t.Logf("%s deploys:\n%s%s", release.Version, files, out)
 		default:
-			files = anyFiles(r, state.Level)
+			files = anyFiles(r)
 			flags := "--wait --prune --quiet"
 			if step == 3 {
 				flags += " --adopt-defaults"
@@ -98,7 +91,7 @@ func testAnyPast(t *testing.T, l *lab.Lab, seed int) {
 		exists = true
 	}
 	if r.IntN(2) == 0 {
-		files = anyFiles(r, state.Level)
+		files = anyFiles(r)
 	}
 	flags := "--wait --prune --quiet"
 	if !isToday {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/integration/load"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
@@ -38,13 +37,7 @@ func TestDeploys(t *testing.T) {
 		"terminal": testTerminal, "undone": testUndone, "fails unwatched": testFailsUnwatched,
 		"first deploys at once": testFirstDeploysAtOnce,
 	}
-	for _, r := range releases.Selected() {
-		if r.Level >= hooksLevel {
-			troubled["command of "+r.Version] = olderCommand(r.Commit)
-		}
-	}
 	if !skiptest.Once() {
-		troubled["command of 0.3 over data"] = testOlderCommandOverData
 		troubled["edit on a node"] = testEditOnNode
 	}
 	for _, b := range brokenVersions {

@@ -36,7 +36,7 @@ func (m *Merge) Holds(name string) bool {
 	switch {
 	case isRestored, wanted.Mounted:
 		return false
-	case !m.want.HasOrigins(): // as nodes of 0.5 do
+	case !m.want.HasOrigins(): // a stored seed of 0.5, or that of an image
 		return m.have.HoldsData && wanted.NeverAdded && isNew
 	}
 	return m.isFrozen(name, wanted)
@@ -84,9 +84,6 @@ type Changes struct {
 	// Leftovers stay although the checkout lacks them, and no task has written them or in their group.
 	Leftovers []string
 }
-
-// Delivers reports whether the merge changes a file.
-func (c Changes) Delivers() bool { return len(c.Added)+len(c.Replaced)+len(c.Removed) > 0 }
 
 // Changes predicts the outcome.
 func (m *Merge) Changes() (c Changes) {

@@ -14,7 +14,7 @@ import (
 // .gitignore of that time.
 type Origin string
 
-// The origins. The seeds of 0.5 and of images have none.
+// The origins. The stored seeds of 0.5 and those of images have none.
 const (
 	// Tracked is also the origin of the files of a project without git, unless a .gitignore lists them.
 	Tracked   Origin = "tracked"
@@ -32,7 +32,7 @@ type Marks struct {
 	Carried bool `json:"carried,omitempty"`
 	// Mounted is set if something is mounted from the entry or on it, so that the volume needs it in any case.
 	Mounted bool `json:"mounted,omitempty"`
-	// NeverAdded is all that a seed of 0.5 says. It is set for what git ignores, and for the names of databases.
+	// NeverAdded is all that a stored seed of 0.5 says. It marks what git ignores, and the names of databases.
 	NeverAdded bool `json:"never_added,omitempty"`
 	// Terms are set only for the entry Top.
 	Terms Terms `json:"terms,omitzero"`

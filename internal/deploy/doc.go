@@ -9,7 +9,7 @@
 //	the outcome   judge.go judges one service by its tasks (tasks.go) and sites (sites.go); verify.go judges the
 //	              deploy; last_lines.go chooses what to show of a failed task's log
 //	undoing       undo.go, with guards.go and data.go for what it must not take back; files.go for shared files
-//	the history   history.go; older_swarm.go has the limit for its entries in a swarm with nodes of 0.5
+//	the history   history.go
 //	stack stop    stopped.go has what a stop means for a deploy, and a deploy for a stopped stack
 //
 // A deploy never changes a service whose pre_start hook is running, and no deploy leaves the queue while one runs.

@@ -16,7 +16,7 @@ import (
 )
 
 // Label lists a service's devices, with commas. Each is PATH[:TARGET[:PERMISSIONS]], or KIND=NAME for a device of the
-// Container Device Interface (CDI), or KIND*COUNT for any devices of that kind. It needs feature.Devices.
+// Container Device Interface (CDI), or KIND*COUNT for any devices of that kind.
 const Label = "meshswarm.devices"
 
 // NVIDIA is the CDI kind of NVIDIA's GPUs. All is the name for all devices of a kind.

@@ -7,7 +7,7 @@ import (
 )
 
 // ProblemsLabel records the devices that a service could not have at its last deploy, as a JSON list of Problem. Only
-// messages depend on it. It needs feature.Devices.
+// messages depend on it.
 const ProblemsLabel = "meshswarm-stack.device-problems"
 
 // maxWhy limits Problem.Why, which grows with the number of nodes.

@@ -11,8 +11,7 @@ import (
 	"strings"
 )
 
-// Label has a service's entries with commas, or None. It needs feature.Egress. It is no part of a revision, so a change
-// restarts no task.
+// Label has a service's entries with commas, or None. It is no part of a revision, so a change restarts no task.
 const Label = "meshswarm.egress"
 
 // labelPublicOnly marks the labels that nodes get with the tasks of a confined stack. No spec has it.

@@ -28,7 +28,7 @@ const (
 	LabelForkOf = "meshswarm.fork-of"
 )
 
-// The actions of a state.VolumeRequest. They need feature.StackVolumes.
+// The actions of a state.VolumeRequest.
 const (
 	// List returns the volumes with the label of VolumeRequest.Stack. Their UsedBy has only containers that are neither
 	// tasks nor the node's helpers.

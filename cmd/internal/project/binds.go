@@ -22,7 +22,7 @@ func (a *adapter) followsBinds(s *compose.Service) bool {
 	if old, exists := a.swarm.Deployed[s.Spec.Name]; exists {
 		return state.HabitBinds.In(old.Labels)
 	}
-	return !a.swarm.Guesses
+	return true
 }
 
 // reportRestrictions names the paths that keep services off some of their nodes.

@@ -14,8 +14,8 @@ import (
 )
 
 // swarmWithPaths returns a swarm with a node for each list of paths. It has no services.
-func swarmWithPaths(p *compose.Project, level int, lists ...string) *Swarm {
-	s := &Swarm{Guesses: level < state.SeedLevel, Deployed: map[string]swarm.ServiceSpec{}}
+func swarmWithPaths(p *compose.Project, lists ...string) *Swarm {
+	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}}
 	for i, list := range lists {
 		n := Node{NodeFindings: state.NodeFindings{Paths: map[string]state.PathInfo{}}}
 		n.Description.Hostname = fmt.Sprint("n", i+1)
@@ -41,7 +41,7 @@ func TestLaptopPathHasOneRemedy(t *testing.T) {
 		_, err := compose.Load(t.Context(), compose.Source{
 			Files: []string{file}, Stack: "s", Rules: specs.Rules{},
 			Machine: compose.Machine{System: "darwin", Remote: true},
-			Adapt:   func(p *compose.Project) { report, _ = Adapt(p, swarmWithPaths(p, state.Level, ""), nil) },
+			Adapt:   func(p *compose.Project) { report, _ = Adapt(p, swarmWithPaths(p, ""), nil) },
 		})
 		advised := strings.Contains(strings.Join(report.Warnings, "\n"), "create it on a node")
 		if advised != wantAdvice || (err == nil) != wantAdvice {
@@ -53,15 +53,14 @@ func TestLaptopPathHasOneRemedy(t *testing.T) {
 func TestPlanNamesRestrictions(t *testing.T) {
 	const one, only = "volumes: [/srv/one:/d]", "/srv/one: service a runs only on the nodes that have this path: n1"
 	for name, c := range map[string]struct {
-		service, want      string
-		oldSwarm, deployed bool
+		service, want string
+		deployed      bool
 	}{
 		"one node has the path":  {service: one, want: only},
 		"all have it":            {service: "volumes: [/srv/all:/d]"},
 		"none has it":            {service: "volumes: [/srv/none:/d]"},
 		"constrained to another": {service: one + ", deploy: {placement: {constraints: [node.hostname==n2]}}"},
 		"a directory per node":   {service: one + ", deploy: {mode: global}"},
-		"a swarm of 0.4":         {service: one, oldSwarm: true},
 		"an existing service":    {service: one, deployed: true},
 		"on different nodes": {
 			service: "volumes: [/srv/one:/d, /srv/two:/e]", want: "wait until one node has all of /srv/one, /srv/two",
@@ -76,14 +75,10 @@ func TestPlanNamesRestrictions(t *testing.T) {
 			if err := os.WriteFile(file, []byte("services: {a: {image: i, "+c.service+"}}"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			level := state.Level
-			if c.oldSwarm {
-				level = state.ProjectLevel
-			}
 			var report Report
 			var refused error
 			adapt := func(p *compose.Project) {
-				s := swarmWithPaths(p, level, "/srv/all /srv/one", "/srv/all /srv/two")
+				s := swarmWithPaths(p, "/srv/all /srv/one", "/srv/all /srv/two")
 				if c.deployed {
 					s.Deployed["s_a"] = swarm.ServiceSpec{}
 				}

@@ -27,7 +27,7 @@ const guessableSize = 64
 // followEdits labels the containers that bind a place with a digest of its files, so that a deploy on the node replaces
 // their tasks after an edit. A deploy from elsewhere keeps the digest.
 func (a *adapter) followEdits(p *place) {
-	if p.As != "" || !a.isOwn(p) || !a.swarm.RecordsOrigins {
+	if p.As != "" || !a.isOwn(p) {
 		return
 	}
 	digest := ""

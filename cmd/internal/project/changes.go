@@ -27,9 +27,8 @@ const rollbackPatience = 5 * time.Second
 // FileChanges is what a deploy or rollback does to the files of a path. Its lists have the project's paths.
 type FileChanges struct {
 	checkout.Changes
-	// Secret is the name of the secret with a volume's seed, whichever version; "" for other paths.
-	Path, Secret string
-	// Unknown is set for a path that changes, if the swarm cannot say in which files.
+	Path string
+	// Unknown is set for a path that changes, if it is not known in which files.
 	Unknown bool
 	// Warnings name the edits that do not arrive, each with a remedy.
 	Warnings []string
@@ -98,9 +97,9 @@ type Sent struct {
 	files checkout.Files
 }
 
-// Compare returns how the files differ from the version in a secret. manager is nil for a swarm that cannot list them.
+// Compare returns how the files differ from the version in a secret.
 func (s Sent) Compare(ctx context.Context, manager *client.Client, secretID string) FileChanges {
-	if manager == nil || s.files == nil {
+	if s.files == nil {
 		return FileChanges{Path: s.Path, Unknown: true}
 	}
 	before, _ := ownapi.New(manager).ProjectFiles(ctx, secretID) // the plan then only names the path
@@ -115,15 +114,12 @@ func compareSent(root string, before, after checkout.Files) FileChanges {
 }
 
 // Rollback returns what becomes of the files of a stack if its services get other specs. secrets are the stack's.
-// manager is nil for a swarm that cannot list files. What cannot be read is Unknown, so that it stops no rollback.
+// What cannot be read is Unknown, so that it stops no rollback.
 func Rollback(
 	ctx context.Context, manager *client.Client, deployed map[string]swarm.ServiceSpec, wanted []swarm.ServiceSpec,
 	secrets []swarm.Secret,
 ) []FileChanges {
 	s := &Swarm{Deployed: deployed, Secrets: secrets}
-	if manager == nil {
-		return s.rollback(wanted)
-	}
 	s.Archives = swarmArchives{ctx, ownapi.New(manager)}
 	changesSeeds := slices.ContainsFunc(wanted, func(spec swarm.ServiceSpec) bool {
 		present := deployed[spec.Name].TaskTemplate
@@ -203,9 +199,6 @@ func (s *Swarm) secret(name string) swarm.Secret {
 
 // list returns the files in a secret, or nil if they cannot be read.
 func (s *Swarm) list(name string) checkout.Files {
-	if s.Archives == nil {
-		return nil
-	}
 	files, _ := s.Archives.List(s.secret(name).ID)
 	return files
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A path is contested if it has a volume, and a deployed service binds a directory in its place. Usually an older
-// client has deployed the file, and the data is in the volume. But the service may have written to the directory since.
+// A path is contested if it has a volume, and a deployed service binds a directory in its place. Usually Docker's
+// command has deployed the file, and the data is in the volume. But the service may have written to the directory since.
 
 // Chooser asks the user a question, and returns one of the answers.
 type Chooser func(question string, answers ...string) (string, error)

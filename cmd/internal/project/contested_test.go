@@ -13,8 +13,8 @@ import (
 
 const laptopPath = "/home/ada/shop/data"
 
-// boundByOlderClient returns the stack that such a client makes of ./data:/d.
-func boundByOlderClient(t *testing.T) *compose.Stack {
+// boundByDocker returns the stack that Docker's command makes of ./data:/d.
+func boundByDocker(t *testing.T) *compose.Stack {
 	stack, _ := deploy{services: a("'" + laptopPath + ":/d'")}.run(t, nil)
 	return stack
 }
@@ -57,7 +57,7 @@ func TestContestedPath(t *testing.T) {
 				c.now.services = a("'./data:/d'")
 			}
 			c.now.labelled = "./data"
-			stack, got := c.now.run(t, boundByOlderClient(t))
+			stack, got := c.now.run(t, boundByDocker(t))
 			for _, want := range c.want {
 				if !strings.Contains(got, want) {
 					t.Fatalf("%q is missing:\n%s", want, got)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -41,6 +40,8 @@ type Report struct {
 	Lacks, Held []string
 	// Adopts has those changes for a stack that has today's defaults, or is getting them.
 	Adopts []string
+	// NeedsDefaults is set if the project cannot be deployed without today's defaults.
+	NeedsDefaults bool
 	// NewDevices has the services that get devices by defaults.Devices, or would if their stack had that default.
 	NewDevices []string
 	// Written has the seeded volumes in which tasks have written. The nodes know that sooner than the managers.
@@ -78,7 +79,7 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 		for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
 			if stands := state.ProjectPath(m); stands != "" {
 				a.volumes[m.Source] = stands
-				// The volume's own label counts, too: the command of 0.4 mounts it without.
+				// The volume's own label counts, too: a stored spec of 0.4 mounts it without.
 				a.seeded[m.Source] = cmp.Or(m.VolumeOptions.Labels[state.LabelSeeded], a.seeded[m.Source])
 			}
 		}
@@ -145,10 +146,6 @@ func (a *adapter) removeMount(b compose.Bind) {
 
 // omit drops a mount. The unnamed volumes below it only shielded the image's files, so they are not kept.
 func (a *adapter) omit(b compose.Bind) {
-	if b.As != compose.MountOmit {
-		a.omitCode(b)
-		return
-	}
 	a.removeMount(b)
 	mounts := a.container(b).Mounts
 	for i, m := range mounts {
@@ -324,9 +321,9 @@ func (a *adapter) keep(p *place) {
 	}
 	if !a.Machine.Remote {
 		text := "it stays a bind mount, because this command runs on a node"
-		if !a.swarm.Old && (namesFile(p) || !p.writes) {
+		if namesFile(p) || !p.writes {
 			as, gain := compose.MountSend, "an edit updates the service"
-			if p.writes && !a.swarm.Guesses {
+			if p.writes {
 				as = compose.MountCopy
 			}
 			if a.swarm.TodaysDefaults {
@@ -335,11 +332,6 @@ func (a *adapter) keep(p *place) {
 			text += "; to send it to the swarm, so that " + gain + ", write " + line(p.Bind, as)
 		}
 		a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: text, Known: true})
-		return
-	}
-	if a.swarm.Old {
-		a.note(p.Bind, "%s is not sent to the swarm, which needs %s on all nodes: the task's node needs the path %s",
-			p.Path, feature.ProjectFiles.Release(), p.Source)
 		return
 	}
 	if p.silent != nil {
@@ -401,11 +393,8 @@ func (a *adapter) mountVolume(p *place) {
 		return
 	}
 	if _, exists := a.volumes[name]; exists {
-		remedy := "`meshswarm cp` adds to them"
-		if !a.swarm.Guesses {
-			remedy += "; to get your edits there, write " + line(p.Bind, compose.MountCopy)
-		}
-		a.note(p.Bind, "the files in %s are not sent: the service has those of volume %s, and %s", p.Path, name, remedy)
+		a.note(p.Bind, "the files in %s are not sent: the service has those of volume %s, and `meshswarm cp` adds to "+
+			"them; to get your edits there, write %s", p.Path, name, line(p.Bind, compose.MountCopy))
 	} else {
 		a.note(p.Bind, "the files in %s are not sent; to start with them, run `tar -C %[1]s -c . | meshswarm volume "+
 			"import %s` before this deploy, or after removing the stack and that volume", p.Path, name)

@@ -16,7 +16,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -64,8 +63,12 @@ func line(b compose.Bind, as string) string {
 // findPlaces groups the project's bind mounts by their paths, each before those below it.
 func (a *adapter) findPlaces() {
 	for _, b := range slices.Concat(a.Binds, a.keepNested()) {
-		if b.As == compose.MountOmit || a.isCode(b) {
+		if b.As == compose.MountOmit {
 			a.leftOut = append(a.leftOut, b)
+			continue
+		}
+		if a.lacksCode(b) && !a.mustAdopt(b.Path, "is mounted, and keeps what tasks write") {
+			a.refuseCode(b)
 			continue
 		}
 		i := slices.IndexFunc(a.places, func(p *place) bool { return p.Path == b.Path })
@@ -92,11 +95,7 @@ func (a *adapter) decide() {
 		}
 	}
 	for _, p := range slices.Backward(a.places) {
-		switch {
-		case p.kind != "" || p.err != nil:
-		case a.swarm.Guesses:
-			p.kind = a.byContent(p)
-		default:
+		if p.kind == "" && p.err == nil {
 			p.kind = a.byRules(p)
 		}
 	}
@@ -140,7 +139,7 @@ func (p *place) isVolume() bool { return p.kind == compose.MountVolume || p.kind
 // likely returns the value of x-mount that is most likely meant.
 func (a *adapter) likely(p *place) string {
 	hasFiles := isFile(p.Source) || isDirWithFiles(p.Source)
-	if hasFiles && p.writes && !a.swarm.Guesses {
+	if hasFiles && p.writes {
 		return compose.MountCopy
 	}
 	if hasFiles || namesFile(p) {
@@ -204,17 +203,13 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 	volume := root != "" && !isFile(p.Source)
 	sent := a.wasSent(p.Path)
 	switch {
-	case a.swarm.Old && p.As != "" && p.As != compose.MountNode:
-		return "", feature.ProjectFiles.RefusalOf(fmt.Sprintf("`x-mount: %s`", p.As))
-	case a.swarm.Guesses && p.As == compose.MountCopy:
-		return "", feature.Seeds.RefusalOf(fmt.Sprintf("`x-mount: %s`", p.As))
 	case p.As != "":
 		deployedAs := map[string]bool{
 			compose.MountSend: sent, compose.MountVolume: volume, compose.MountCopy: root != "",
 		}
 		p.known = deployedAs[p.As]
 		return p.As, nil
-	case a.swarm.Old, !a.isOwn(p):
+	case !a.isOwn(p):
 		return compose.MountNode, nil
 	case sent && (a.staysPlain(p) || !a.isWritten(p)):
 		p.known = true
@@ -284,7 +279,7 @@ func (a *adapter) byVolume(p *place, root string) (kind string, _ error) {
 				line(p.Bind, compose.MountVolume))
 		}
 		return "", nil
-	case !p.writes && isDir(p.Source) && hasFiles(p.Source, nil):
+	case !p.writes && isDirWithFiles(p.Source):
 		return "", fmt.Errorf("it has files here, and may be in volume %s, too: write %s, or volume", name,
 			line(p.Bind, compose.MountSend))
 	}
@@ -364,8 +359,7 @@ func (a *adapter) givenUp(p *place) string {
 // wasSent reports whether a deployed service has the files of a path.
 func (a *adapter) wasSent(p string) bool { return a.hasArchive(a.secretName(p)) }
 
-// wasSentPlain reports whether a deployed service has the files of a path in the archive format of version 0.4
-// (plain_archive.go).
+// wasSentPlain reports whether a deployed service has the files of a path in a plain archive.
 func (a *adapter) wasSentPlain(p string) bool {
 	r := a.deployedArchive(a.secretName(p))
 	return r != nil && r.File.UID == plainOwner
@@ -420,7 +414,7 @@ func (a *adapter) checkVolume(p *place) error {
 	if isFile(p.Source) {
 		return errors.New("it is a file, and a volume is a directory: mount the directory that it is in")
 	}
-	if a.wasSent(p.Path) && isDir(p.Source) && hasFiles(p.Source, nil) {
+	if a.wasSent(p.Path) && isDirWithFiles(p.Source) {
 		return fmt.Errorf("the services have its files now, and the volume would be empty: first run `tar -C %s -c . "+
 			"| meshswarm volume import %s`, or for an empty one `meshswarm volume create %[2]s`", p.Path,
 			a.volumeName(p.root))

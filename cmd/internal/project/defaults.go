@@ -10,7 +10,8 @@ import (
 )
 
 // With today's defaults (Swarm.TodaysDefaults), a path gets the form that a first deploy would give it, unless that
-// would hide data. Without them it keeps its form, and Report.Lacks says what would change.
+// would hide data. Without them it keeps its form, and Report.Lacks says what would change. Two stored forms cannot be
+// kept, so they stop a deploy without those defaults: a plain archive, and dropped code (dropped_code.go).
 
 // adopts reports whether a change is made that today's defaults bring, and records it in Adopts or Lacks.
 func (a *adapter) adopts(path, change string) bool {
@@ -18,7 +19,7 @@ func (a *adapter) adopts(path, change string) bool {
 	if a.swarm.TodaysDefaults {
 		list = &a.Adopts
 	}
-	if text := path + " " + change; a.swarm.RecordsOrigins && !slices.Contains(*list, text) {
+	if text := path + " " + change; !slices.Contains(*list, text) {
 		*list = append(*list, text)
 	}
 	return a.swarm.TodaysDefaults
@@ -31,25 +32,34 @@ func (a *adapter) hold(p *place, format string, args ...any) {
 	}
 }
 
-// staysPlain reports whether a path keeps the form in which 0.4 has sent it (plain_archive.go).
+// mustAdopt is adopts for a form that a deploy cannot keep.
+func (a *adapter) mustAdopt(path, change string) bool {
+	a.NeedsDefaults = true
+	return a.adopts(path, change)
+}
+
+// plainChange says what today's defaults do to a path that is deployed as a plain archive.
+func (a *adapter) plainChange(p *place) string {
+	if a.isWritten(p) && p.As == "" {
+		return "becomes writable, and keeps what tasks write"
+	}
+	return "is sent with its modes and links"
+}
+
+// staysPlain reports whether a path is deployed as a plain archive, and may not get another form. That could change
+// the modes of its files, or put all replicas on one node.
 func (a *adapter) staysPlain(p *place) bool {
 	if !a.wasSentPlain(p.Path) {
 		return false
 	}
-	if a.swarm.Guesses || isMissing(p.Source) {
-		return true
-	}
-	if a.isWritten(p) && p.As == "" {
-		return !a.adopts(p.Path, "becomes writable, and keeps what tasks write")
-	}
-	return !a.adopts(p.Path, "is sent with its modes and links")
+	return isMissing(p.Source) || !a.mustAdopt(p.Path, a.plainChange(p))
 }
 
 // startsReceiving reports whether the plain volume of a place gets the checkout's tracked files from now on. As long as
 // there are none, it stays plain.
 func (a *adapter) startsReceiving(p *place) bool {
 	volume := a.volumeName(p.Path)
-	if !a.swarm.RecordsOrigins || p.As != "" || !a.isOwn(p) || a.wasSent(p.Path) || a.isBound(p) {
+	if p.As != "" || !a.isOwn(p) || a.wasSent(p.Path) || a.isBound(p) {
 		return false
 	}
 	isImported := a.volumes[volume] == ""
@@ -57,7 +67,6 @@ func (a *adapter) startsReceiving(p *place) bool {
 		return false // it stays the node's directory
 	}
 	t := a.newTree()
-	t.isSeed = true
 	t.origins = &origins{repository: a.repositoryOf(p.Source), trackedOnly: true, doubtsNew: !a.isEmpty(volume)}
 	t.isHidden = func(name string) bool {
 		return slices.ContainsFunc(a.places, func(o *place) bool {

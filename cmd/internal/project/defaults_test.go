@@ -9,25 +9,41 @@ import (
 	"github.com/meshswarm/meshswarm/internal/checkout"
 )
 
-// Each case is deployed to a swarm of 0.4, and then to today's: first with its old defaults, and then with today's.
+// A service that 0.4 has stored in one of its forms stops a deploy, until its stack has today's defaults.
 func TestAdoptingDefaults(t *testing.T) {
-	for name, c := range map[string]struct{ files, services, lacks, want string }{
-		"read-only although writable": {"up/a=x", a("'./up:/up'"), "./up becomes writable", "a: s_up[./ a]@/up;"},
-		"a plain archive":             {"c/key!=x", a("'./c:/c:ro'"), "./c is sent with", "a: [./ key!]@/c;"},
-		"dropped source code":         {"Dockerfile=COPY_._.", builtIn, ". is mounted", "a: s_project["},
+	for name, c := range map[string]struct{ files, stored, services, refusal, want string }{
+		"read-only although writable": {
+			"up/a=x", a("'./up:/up:ro'"), a("'./up:/up'"), "then it becomes writable", "a: s_up[./ a]@/up;",
+		},
+		"a plain archive": {
+			"c/key!=x", a("'./c:/c:ro'"), a("'./c:/c:ro'"), "then it is sent with", "a: [./ key!]@/c;",
+		},
+		"a plain archive with x-mount": {
+			"c/a=x", a(long("./c", "send")), a(long("./c", "send")), "then it is sent with", "a: [./ a]@/d;",
+		},
+		"dropped source code": {"Dockerfile=COPY_._.", withoutCode, builtIn, "x-mount: omit", "a: s_project["},
+		"a dropped src": {
+			`Dockerfile=WORKDIR_/a\nCOPY_._. src/x`, withoutCode, "a: {build: ., image: i, volumes: ['./src:/a/src']}",
+			"x-mount: omit", "a: s_src[./ x]@/a/src;",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := deploy{files: c.files, services: c.services, guesses: true}
-			deployed, _ := d.run(t, nil)
-			d.guesses, d.origins = false, true
-			stack, got := d.run(t, deployed)
-			isSame := strings.Join(describe(t, stack), "") == strings.Join(describe(t, deployed), "")
-			if !isSame || strings.Count(got, "lacks: ") != 1 || !strings.Contains(got, "lacks: "+c.lacks) {
-				t.Errorf("with its old defaults:\n%s", got)
+			deployed, _ := deploy{files: c.files, services: c.stored, of04: true}.run(t, nil)
+
+			d := deploy{files: c.files, services: c.services}
+			_, got := d.run(t, deployed)
+			_, refusal, _ := strings.Cut(got, "error: ")
+			if strings.Count(refusal, "with --adopt-defaults") != 1 || !strings.Contains(refusal, c.refusal) {
+				t.Errorf("with its old defaults, want a refusal with %q:\n%s", c.refusal, got)
 			}
+
 			d.today = true
-			if _, got := d.run(t, deployed); !strings.Contains(got, c.want) || strings.Contains(got, "lacks: ") {
-				t.Errorf("with today's defaults:\n%s", got)
+			adopted, got := d.run(t, deployed)
+			if !strings.Contains(got, c.want) || strings.Contains(got, "lacks: ") {
+				t.Errorf("with today's defaults, want %q:\n%s", c.want, got)
+			}
+			if _, got := d.run(t, adopted); !strings.Contains(got, c.want) {
+				t.Errorf("in the next deploy, want %q:\n%s", c.want, got)
 			}
 		})
 	}
@@ -35,7 +51,7 @@ func TestAdoptingDefaults(t *testing.T) {
 
 func TestEditsOnNode(t *testing.T) {
 	long := strings.Repeat("x", guessableSize)
-	d := deploy{onNode: true, origins: true, today: true, has: "$DIR/c $DIR/up", services: a("'./c:/c:ro', './up:/u'")}
+	d := deploy{onNode: true, today: true, has: "$DIR/c $DIR/up", services: a("'./c:/c:ro', './up:/u'")}
 	digest := func(files string) string {
 		d.files = files
 		stack, _ := d.run(t, nil)
@@ -51,7 +67,7 @@ func TestEditsOnNode(t *testing.T) {
 
 	d.files = "c=" + long
 	deployed, _ := d.run(t, nil)
-	remote := deploy{origins: true, today: true, files: "c=other", services: d.services}
+	remote := deploy{today: true, files: "c=other", services: d.services}
 	stack, got := remote.run(t, deployed)
 	kept := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
 	if kept != first || !strings.Contains(got, "your files in ./c are not used") || strings.Contains(got, "in ./up") {
@@ -102,10 +118,10 @@ func TestEditsOfWritablePathsOnNode(t *testing.T) {
 	}
 }
 
-// A stack of an earlier version does not restart for the digest of its writable file.
+// A stack with older defaults does not restart for the digest of its writable file.
 func TestWritableFileOnNodeNeedsDefaults(t *testing.T) {
 	for _, today := range []bool{false, true} {
-		d := deploy{onNode: true, origins: true, today: today, files: "c=1", has: "$DIR/c", services: a("'./c:/c'")}
+		d := deploy{onNode: true, today: today, files: "c=1", has: "$DIR/c", services: a("'./c:/c'")}
 		stack, got := d.run(t, nil)
 		_, follows := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
 		if follows != today || strings.Contains(got, "lacks: ./c restarts") == today {

@@ -10,11 +10,10 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Up to 0.5, a deploy ignored the key devices with a warning, and refused GPUs. So an entry of that key that a service
+// Docker's swarm ignores the key devices, and files that have it have to stay deployable. So an entry that a service
 // cannot have is left out with a warning, while a GPU that no node has stops the deploy. A service keeps the devices
 // that it is deployed with, even while they are unplugged. It also keeps a device that a node has and cannot open yet,
 // because a task without the device could leave its data on another node.
@@ -60,7 +59,7 @@ func (a *adapter) adaptDevices() {
 }
 
 // asksForDevices reports whether the nodes' answers include devices. They do not show a deployer what they have.
-func (a *adapter) asksForDevices() bool { return a.swarm.SupportsDevices && !a.swarm.ForDeployer }
+func (a *adapter) asksForDevices() bool { return !a.swarm.ForDeployer }
 
 func (a *adapter) isDeployedWith(s *compose.Service, d devices.Device) bool {
 	return slices.Contains(devices.In(a.swarm.Deployed[s.Spec.Name].Labels), d)
@@ -79,8 +78,6 @@ func (a *adapter) whyLeftOut(s *compose.Service, d devices.Device) string {
 		return ""
 	}
 	switch lacks := a.lacksDevice(s, d); {
-	case !a.swarm.SupportsDevices:
-		return "devices need " + feature.Devices.Release() + " on all nodes"
 	case a.swarm.ForDeployer:
 		return "a device needs an admin, who has to deploy the stack once"
 	case lacks != "" && !a.isBlocked(s, d):
@@ -118,9 +115,6 @@ func (a *adapter) reportLeftOut(s *compose.Service, kept []devices.Device, probl
 // recordDeviceProblems labels a service for `status`. A job with the same devices keeps its label, because an update
 // would run it again.
 func (a *adapter) recordDeviceProblems(s *compose.Service, problems []devices.Problem) {
-	if !a.swarm.SupportsDevices {
-		return
-	}
 	old, exists := a.swarm.Deployed[s.Spec.Name]
 	isJob := s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
 	if exists && isJob && len(problems) > 0 && old.Labels[devices.Label] == s.Spec.Labels[devices.Label] {

@@ -18,29 +18,28 @@ func TestDevices(t *testing.T) {
 		deployed    bool
 		label, says string
 	}{
-		"one node has it": {deploy: deploy{services: path, has: "/dev/dri", origins: true, today: true},
+		"one node has it": {deploy: deploy{services: path, has: "/dev/dri", today: true},
 			label: "/dev/dri", says: "runs only on the nodes that have its devices: node1"},
-		"no node has the path": {deploy: deploy{services: path, origins: true, today: true},
+		"no node has the path": {deploy: deploy{services: path, today: true},
 			says: "warning: c.yml:2: service a runs without /dev/dri, because no node can give it to a task (node1, " +
 				"node2: it lacks that)"},
-		"it is unplugged": {deploy: deploy{services: path, origins: true, today: true}, deployed: true,
+		"it is unplugged": {deploy: deploy{services: path, today: true}, deployed: true,
 			label: "/dev/dri", says: "new tasks wait"},
-		"older defaults": {deploy: deploy{services: path, has: "/dev/dri", origins: true}, says: "--adopt-defaults"},
-		"older nodes":    {deploy: deploy{services: path, has: "/dev/dri"}, says: "0.6 on all nodes"},
-		"a deployer": {deploy: deploy{services: path, has: "/dev/dri", origins: true, today: true, deployer: true},
+		"older defaults": {deploy: deploy{services: path, has: "/dev/dri"}, says: "--adopt-defaults"},
+		"a deployer": {deploy: deploy{services: path, has: "/dev/dri", today: true, deployer: true},
 			says: "needs an admin"},
-		"a deployer after an admin": {deploy: deploy{services: path, origins: true, today: true, deployer: true},
+		"a deployer after an admin": {deploy: deploy{services: path, today: true, deployer: true},
 			deployed: true, label: "/dev/dri"},
-		"a GPU needs no default": {deploy: deploy{services: gpu, has: allGPUs, origins: true}, label: allGPUs},
-		"no node has the GPU": {deploy: deploy{services: gpu, origins: true, today: true},
+		"a GPU needs no default": {deploy: deploy{services: gpu, has: allGPUs}, label: allGPUs},
+		"no node has the GPU": {deploy: deploy{services: gpu, today: true},
 			label: allGPUs, says: "error: c.yml:2: service a: no node can give a task " + allGPUs},
-		"a silent node may have the GPU": {deploy: deploy{services: gpu, origins: true, today: true, down: true},
+		"a silent node may have the GPU": {deploy: deploy{services: gpu, today: true, down: true},
 			label: allGPUs, says: "node2: it does not answer; node1: it lacks that): new tasks wait"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var before *compose.Stack
 			if c.deployed {
-				before, _ = deploy{services: c.services, has: "/dev/dri", origins: true, today: true}.run(t, nil)
+				before, _ = deploy{services: c.services, has: "/dev/dri", today: true}.run(t, nil)
 			}
 			stack, text := c.run(t, before)
 			label := stack.Services[0].Spec.Labels[devices.Label]
@@ -95,11 +94,10 @@ func TestDeviceChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var before *compose.Stack
 			if c.before != "" {
-				first := deploy{services: "a: {image: a, " + c.before + "}", has: "/dev/if00",
-					origins: true, today: true}
+				first := deploy{services: "a: {image: a, " + c.before + "}", has: "/dev/if00", today: true}
 				before, _ = first.run(t, nil)
 			}
-			c.services, c.has, c.origins, c.today = "a: {image: a, "+c.after+"}", "/dev/if00", true, true
+			c.services, c.has, c.today = "a: {image: a, "+c.after+"}", "/dev/if00", true
 			stack, text := c.run(t, before)
 			isRefused := strings.Contains(text, "error: ")
 			if !strings.Contains(text, c.says) || isRefused != strings.HasPrefix(c.says, "error") {

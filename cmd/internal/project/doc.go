@@ -19,7 +19,7 @@
 //	binds.go                       the nodes to which bind mounts restrict a service
 //	obstacles.go, capabilities.go  what no node could start; what a node grants for a bind mount
 //	devices.go                     which of its devices a service gets
-//	guesses.go, plain_archive.go   swarms of 0.4, and the services that they have created
+//	dropped_code.go                stored services that run without the mount of their source code
 //
 // The node's side is in agent/docker: check.go answers the questions, project_files.go reads the files, and
 // project_volumes.go manages the volumes.

@@ -85,7 +85,7 @@ func (s *succession) leftover(name string) (_ checkout.Entry, stays bool) {
 	case e.Origin == checkout.Tracked, e.Origin == "" && s.origins.repository == nil:
 		return e, false
 	}
-	// A seed of 0.5 does not say whether the file was tracked, and one that was not may have been committed since.
+	// A stored seed of 0.5 does not say whether git tracked the file, and an untracked one may have been committed.
 	return asLeftover(name, e), !s.wasDeleted(file, e.Origin)
 }
 
@@ -116,7 +116,7 @@ func asLeftover(name string, e checkout.Entry) checkout.Entry {
 	if e.Origin == "" {
 		marks.Origin = checkout.Untracked
 	}
-	if e.NeverAdded { // 0.5 has not recorded the pattern
+	if e.NeverAdded { // a stored seed of 0.5 lacks the pattern
 		marks.Origin, marks.Group = checkout.Ignored, path.Dir(name)+"/*"
 	}
 	if e.NeverAdded && e.Kind == checkout.Directory {

@@ -143,11 +143,11 @@ var stories = map[string]func(s *site){
 		s.expect("app=2 upload=t")
 	},
 	"an upgrade restarts nothing, and then loses nothing": func(s *site) {
-		s.level5 = true
+		s.of05 = true
 		dir := s.newCheckout(ignoresMedia + "+app=1 +old=1 media/a=1 notes=1 empty/")
 		s.git(dir, "commit", "-qm", "Add")
 		s.deployFrom(dir)
-		s.level5 = false
+		s.of05 = false
 		s.must(os.Remove(filepath.Join(dir, "p/media/a")))
 		s.must(os.Remove(filepath.Join(dir, "p/notes")))
 		s.must(os.Remove(filepath.Join(dir, "p/empty")))
@@ -187,13 +187,19 @@ var stories = map[string]func(s *site){
 		}
 		s.deployUnchanged("+.gitkeep +rule=1")
 	},
+	"conflicts are named with a remedy": func(s *site) {
+		s.deploy("+edited=1 +same=1 +removed=1")
+		s.write("edited=t same=t removed=t both=t upload=t")
+		s.deploy("+edited=2 +same=1 +both=x")
+		s.expectPlan("have changed ./p/both, ./p/edited, ./p/removed, so", "cp ./p/both s_a:/p/both")
+	},
 	"older defaults leave it plain": func(s *site) {
 		s.olderDefaults = true
 		s.deploy("+.gitkeep")
 		s.deployUnchanged("+.gitkeep +rule=1")
 		s.expectPlan("./p/rule is not sent", `lacks:["./p receives`)
 	},
-	"the command of 0.4 does not end the edits": func(s *site) {
+	"a stored spec without its seed does not end the edits": func(s *site) {
 		s.olderDefaults = true
 		s.deploy(ignoresMedia + "+app=1 media/a=1")
 		older := s.history[0]

@@ -25,15 +25,14 @@ func litter(name string) bool {
 	return strings.HasPrefix(name, "._")
 }
 
-// hasFiles reports whether a directory has more than placeholders, or cannot be read. It searches all levels, and skips
-// the paths in except.
-func hasFiles(dir string, except []string) bool {
+// hasFiles reports whether a directory has more than placeholders, or cannot be read. It searches all levels.
+func hasFiles(dir string) bool {
 	found := errors.New("found")
-	return filepath.WalkDir(dir+string(filepath.Separator), func(file string, d fs.DirEntry, err error) error {
+	return filepath.WalkDir(dir+string(filepath.Separator), func(_ string, d fs.DirEntry, err error) error {
 		switch {
 		case d == nil:
 			return err
-		case slices.Contains(except, filepath.Clean(file)) || litter(d.Name()):
+		case litter(d.Name()):
 			if d.IsDir() {
 				return fs.SkipDir
 			}
@@ -64,7 +63,7 @@ func isInside(dir, file string) bool {
 var fileType = regexp.MustCompile(
 	`^\.env|.\.(conf|cfg|cnf|ini|json|ya?ml|toml|xml|properties|env|pem|crt|key|sql|sqlite3?|db|sh|py|txt|html)$`)
 
-func isDirWithFiles(dir string) bool { return isDir(dir) && hasFiles(dir, nil) }
+func isDirWithFiles(dir string) bool { return isDir(dir) && hasFiles(dir) }
 
 // looksLikeFile reports whether the names of a mount whose source is missing are those of a file.
 func looksLikeFile(source, target string) bool {

@@ -32,16 +32,8 @@ const (
 
 // Swarm is what a manager and the nodes have reported about a project's services, volumes and paths.
 type Swarm struct {
-	// Old is set while the swarm lacks feature.ProjectFiles. Then its nodes are not asked.
-	Old bool
-	// Guesses is set while the swarm lacks feature.Seeds; see guesses.go.
-	Guesses bool
-	// TodaysDefaults is set for a stack that has the defaults of 0.6 or later.
-	TodaysDefaults bool
-	// SupportsDevices is set if the swarm has feature.Devices, and GetsDevices if the stack has defaults.Devices.
-	SupportsDevices, GetsDevices bool
-	// RecordsOrigins is set if the swarm has feature.FileOrigins. Only then are Secrets and Archives set.
-	RecordsOrigins bool
+	// TodaysDefaults is set if the stack has defaults.ProjectPaths, and GetsDevices if it has defaults.Devices.
+	TodaysDefaults, GetsDevices bool
 	// RemovesLeftovers is set if the user wants the untracked files removed that the checkout lacks.
 	RemovesLeftovers bool
 	// ForDeployer is set if the user is limited to stacks.
@@ -106,7 +98,6 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 	api := ownapi.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	s.volumeNodes, s.volumeHolders = map[string]string{}, map[string][]string{}
-	s.RecordsOrigins, s.SupportsDevices = true, true
 	ofStack := filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))
 	services, err := manager.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack})
 	if err != nil {
@@ -135,7 +126,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 			}
 		}
 	}
-	if len(p.Binds) > 0 && s.RecordsOrigins {
+	if len(p.Binds) > 0 {
 		s.Archives = swarmArchives{ctx, api}
 		if s.Secrets, err = manager.SecretList(ctx, swarm.SecretListOptions{Filters: ofStack}); err != nil {
 			return nil, err
@@ -195,7 +186,7 @@ func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 	check.Volumes = slices.AppendSeq(s.seededMounts(), maps.Keys(s.Seeded))
 	for name, stands := range s.Volumes { // a plain volume matters only if the checkout has files for it
 		hasFiles := func(b compose.Bind) bool { return b.Path == stands && isDirWithFiles(b.Source) }
-		if s.RecordsOrigins && strings.HasPrefix(name, p.Name+"_") && slices.ContainsFunc(p.Binds, hasFiles) {
+		if strings.HasPrefix(name, p.Name+"_") && slices.ContainsFunc(p.Binds, hasFiles) {
 			check.Volumes = append(check.Volumes, name)
 		}
 	}

@@ -184,7 +184,7 @@ func (a *adapter) describePath(s *compose.Service, target, who string, n *Node) 
 			"unix:///run/meshswarm/%s; in place of a proxy that reads labels, give the services x-web",
 			path.Dir(n.Socket), path.Base(n.Socket))
 	case strings.HasSuffix(name, ".sock"), strings.HasPrefix(source, "/dev/"):
-	case isFile(b.Source) && !b.ReadOnly && !a.swarm.Guesses:
+	case isFile(b.Source) && !b.ReadOnly:
 		remedy += ", or start a volume with your local copy with " + line(b, compose.MountCopy)
 	case isFile(b.Source), b.ReadOnly && isDir(b.Source):
 		remedy += ", or send your local copy with " + line(b, compose.MountSend)

@@ -4,18 +4,14 @@ import (
 	"archive/tar"
 	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"reflect"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -40,11 +36,12 @@ type deploy struct {
 	labelled     string // a path that has a volume with the label
 	choose       Chooser
 	onNode, down bool
-	old, guesses bool
 	deployer     bool
-	// origins is a swarm of level 6, and today a stack with its defaults.
-	origins, today bool
-	// changed are the files that tasks have changed, as VOLUME/NAME=CONTENT, with the content of the last seed, if any.
+	// today is a stack with today's defaults.
+	today bool
+	// of04 leaves the services as 0.4 has stored them: without habits, and with plain archives.
+	of04 bool
+	// changed are the files that tasks have changed, as VOLUME/NAME.
 	changed string
 	system  string
 	lacks   []state.Obstacle          // on all nodes, for all new tasks
@@ -80,8 +77,7 @@ func writeCheckout(t *testing.T, files string) string {
 }
 
 func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
-	s := &Swarm{Old: d.old, Guesses: d.old || d.guesses, RecordsOrigins: d.origins, TodaysDefaults: d.today,
-		Archives: &site{}, ForDeployer: d.deployer, SupportsDevices: d.origins, GetsDevices: d.today,
+	s := &Swarm{TodaysDefaults: d.today, GetsDevices: d.today, Archives: &site{}, ForDeployer: d.deployer,
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
@@ -93,7 +89,7 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	if d.labelled != "" {
 		s.Volumes["s_"+slug(d.labelled)] = d.labelled
 	}
-	for i := 1; i <= 2 && !d.old; i++ {
+	for i := 1; i <= 2; i++ {
 		var n Node
 		n.Paths, n.Socket = map[string]state.PathInfo{}, "/run/user/7/m/m.sock"
 		n.Description.Hostname = fmt.Sprint("node", i)
@@ -118,15 +114,11 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 		}
 		n.ChangedFiles = map[string]map[string]string{}
 		for file := range strings.FieldsSeq(d.changed) {
-			file, seeded, _ := strings.Cut(file, "=")
 			volume, name, _ := strings.Cut(file, "/")
-			if seeded != "" {
-				seeded = fmt.Sprintf("%x", sha256.Sum256([]byte(seeded)))
-			}
 			if n.ChangedFiles[volume] == nil {
 				n.ChangedFiles[volume] = map[string]string{}
 			}
-			n.ChangedFiles[volume][name] = seeded
+			n.ChangedFiles[volume][name] = ""
 		}
 		for range p.Services {
 			n.Tasks = append(n.Tasks, d.lacks, map[bool][]state.Obstacle{true: d.lacks}[d.lacked])
@@ -167,22 +159,29 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 		lines = append(lines, "lacks: "+text)
 	}
 	for _, c := range report.Conversions {
-		if (d.onNode && c.Do == "bind") || !d.guesses {
-			lines = append(lines, c.Path+": "+c.Text)
-		}
+		lines = append(lines, c.Path+": "+c.Text)
 	}
 	if err = errors.Join(err, refused); err != nil {
 		lines = append(lines, "error: "+err.Error())
 	} else {
 		lines = append(lines, describe(t, stack)...)
-		wasGuessed := deployed != nil && !state.HabitPeers.In(deployed.Services[0].Spec.Labels)
+		wasOf04 := deployed != nil && !state.HabitPeers.In(deployed.Services[0].Spec.Labels)
 		for _, s := range stack.Services {
-			if !d.guesses && !wasGuessed {
+			if d.of04 {
+				makePlain(s.Spec.TaskTemplate.ContainerSpec)
+			} else if !wasOf04 {
 				s.Spec.Labels[state.LabelHabits] = string(state.HabitPeers)
 			}
 		}
 	}
 	return stack, strings.NewReplacer(dir+"/c.yml", "c.yml", dir, "$DIR").Replace(strings.Join(lines, "\n"))
+}
+
+func makePlain(c *swarm.ContainerSpec) {
+	for _, r := range c.Secrets {
+		r.File.UID = plainOwner
+		r.File.GID = plainOwner
+	}
 }
 
 func describe(t *testing.T, stack *compose.Stack) (lines []string) {
@@ -227,7 +226,7 @@ func filesOf(t *testing.T, stack *compose.Stack, r *swarm.SecretReference) strin
 	return ""
 }
 
-// entries lists an archive like deploy.files, without contents. NAME? is never added to a changed volume.
+// entries lists an archive like deploy.files, without contents. NAME? is ignored by git, and no mount needs it.
 func entries(t *testing.T, data []byte) string {
 	t.Helper()
 	var names []string
@@ -247,7 +246,7 @@ func entries(t *testing.T, data []byte) string {
 		} else if h.Typeflag == tar.TypeSymlink {
 			h.Name += "->" + h.Linkname
 		}
-		if checkout.MarksOf(h).NeverAdded {
+		if marks := checkout.MarksOf(h); marks.Origin == checkout.Ignored && !marks.Mounted {
 			h.Name += "?"
 		}
 		names = append(names, h.Name)
@@ -273,17 +272,15 @@ type adaptation struct {
 	want        []string
 }
 
-// guesses are deploys to a swarm of 0.4.
-var guesses = map[string]adaptation{
+var adaptations = map[string]adaptation{
 	"files are sent": {now: deploy{files: "n.conf=x init/1.sh*=x init/empty init/sub/ init/.git/HEAD init/l->../n.conf",
-		services: a("'./n.conf:/n.conf', './init:/init:ro'")},
-		want: []string{"a: [./ 1.sh* empty l sub/]@/init [.]@/n.conf;"}},
+		services: a("'./n.conf:/n.conf:ro', './init:/init:ro'")},
+		want: []string{"a: [./ 1.sh* empty l->../n.conf sub/]@/init [.]@/n.conf;"}},
 	"directories without files are volumes": {now: deploy{files: "up/.gitkeep",
 		services: a("'./data/pg:/pg', './up:/up', '../x:/x'") + b("'./up:/in:ro'")},
 		want: []string{"a: s_data-pg@/pg s_up@/up s_up-x@/x;", "b: s_up@/in:ro;"}},
-	"a path below a volume": {now: deploy{files: "data/app.yml=x",
-		services: a("'./data:/d', './data/app.yml:/app.yml'") + b("'./data/up:/u:ro'")},
-		want: []string{"a: s_data@/d [.]@/app.yml;", "b: s_data/up@/u:ro;"}},
+	"a path below a volume": {now: deploy{services: a("'./data:/d'") + b("'./data/up:/u:ro'")},
+		want: []string{"a: s_data@/d;", "b: s_data/up@/u:ro;"}},
 	"its parent comes later": {before: deploy{services: a("'./data/pg:/pg'")},
 		now:  deploy{files: "data/pg/PG_VERSION=1", services: a("'./data/pg:/pg'") + b("'./data:/all:ro'")},
 		want: []string{"a: s_data-pg@/pg;", "b: s_data@/all:ro s_data-pg@/all/pg:ro;", "are not sent"}},
@@ -293,20 +290,10 @@ var guesses = map[string]adaptation{
 		want: []string{"a: s_conf-certs@/c/certs:ro [./ a]@/c;"}},
 	"names that are taken": {now: deploy{services: a("'./named:/d', 'named:/n', './x-y:/1', './x/y:/2'")},
 		want: []string{"a: s_named-454bb9a4@/d s_named@/n s_x-y@/1 s_x-y-"}},
-	"code stays in the image": {now: deploy{files: "Dockerfile=COPY_._.",
-		services: "a: {build: ., image: i, volumes: ['.:/app', './up:/app/up']}" + b("'./src:/app/src'")},
-		want: []string{"a: s_up@/app/up;", "b:;"}},
-	"but not at another path": {now: deploy{files: `Dockerfile=WORKDIR_/a\nCOPY_._. src/x`,
-		services: "a: {build: ., volumes: ['./src:/a/src', './src:/code']}"}, want: []string{"a: [./ x]@/code;"}},
-	"links and data": {now: deploy{files: "a/l->nope b/l->. pg/PG_VERSION=1",
-		services: a("'./a:/a', './b:/b', './pg:/pg'")},
-		want: []string{"a/l is a link that leads nowhere", "b/l is a link that leads in a circle", "PG_VERSION is a"}},
-	"what was sent becomes a volume": {before: deploy{files: "c/a=x", services: a("'./c:/d'")},
+	"what was sent becomes a volume": {before: deploy{files: "c/a=x", services: a("'./c:/d:ro'")},
 		now: deploy{files: "c/a=x", services: a(long("./c", "volume"))}, want: []string{"error:", "volume import s_c"}},
 	"a volume is left behind": {before: deploy{services: a("'./x:/x'")}, now: deploy{services: a("'./y:/y'")},
 		want: []string{"warning: c.yml:2: ./y gets a new, empty volume, and no service mounts s_x"}},
-	"unless the image lacks it": {now: deploy{files: "Dockerfile=FROM_x .env=A",
-		services: "a: {build: ., volumes: ['.:/app']}"}, want: []string{"a: [./ Dockerfile c.yml]@/app;"}},
 
 	"a node has the path": {now: deploy{has: "$DIR/data/", services: a("'./data:/d', './data/x:/x'")},
 		want: []string{"a: $DIR/data@/d $DIR/data/x@/x;"}},
@@ -322,18 +309,18 @@ var guesses = map[string]adaptation{
 		now: deploy{files: "data/init/1.sql=x",
 			services: a("'./data:/d', './data/init:/i:ro', './data/a.conf:/a:ro'")},
 		want: []string{"warning: c.yml:2: service a: ./data/a.conf: neither", "./data/init: it has files here"}},
-	"private files": {now: deploy{files: ".env=x .git/config=x pub/e->../.env ../.ssh/key=x",
-		services: a("'./.git:/g:ro', './pub:/p:ro', '../.ssh:/k:ro'")},
-		want: []string{"no node has", "$DIR/.git would send", "$DIR/pub/e would send"}},
+	"private files": {now: deploy{files: ".env=x .git/config=x ../.ssh/key=x",
+		services: a("'./.git:/g:ro', '../.ssh:/k:ro'")},
+		want: []string{"no node has", "$DIR/.git would send"}},
 	"x-mount with another path": {before: deploy{services: a(long("/a", "volume"))},
 		now: deploy{services: a(long("/b", "volume"))}, want: []string{"error:", "`meshswarm volume create s_b`"}},
 	"a node is down": {now: deploy{down: true, services: a("'./data:/d'")},
 		want: []string{"warning: c.yml:2: service a: ./data: node node2 does not answer", "x-mount: volume",
 			"a: $DIR/data@/d;"}},
-	"and no other node could mount the path": {now: deploy{down: true, files: "c=x", services: a("'./c:/c'")},
-		want: []string{"error: c.yml:2: service a: ./c: node node2 does not answer", "x-mount: send"}},
-	"which does not matter later": {before: deploy{files: "c=x", services: a("'./data:/d', './c:/c'")},
-		now:  deploy{down: true, files: "c=y", services: a("'./data:/d', './c:/c'")},
+	"and no other node could mount the path": {now: deploy{down: true, files: "c", services: a("'./c:/c'")},
+		want: []string{"error: c.yml:2: service a: ./c: node node2 does not answer", "x-mount: copy"}},
+	"which does not matter later": {before: deploy{files: "c=x", services: a("'./data:/d', './c:/c:ro'")},
+		now:  deploy{down: true, files: "c=y", services: a("'./data:/d', './c:/c:ro'")},
 		want: []string{"a: s_data@/d [.]@/c;"}},
 	"nor on macOS": {now: deploy{down: true, system: "darwin", services: a("'./data:/d'")},
 		want: []string{"a: s_data@/d;"}},
@@ -342,11 +329,9 @@ var guesses = map[string]adaptation{
 	"a file on a node": {now: deploy{onNode: true, files: "c=x", has: "$DIR/c", services: a("'./c:/c:ro'")},
 		want: []string{"./c: it stays a bind mount, because this command runs on a node", "x-mount: send}`",
 			"a: $DIR/c@/c:ro;"}},
-	"on a node, after a laptop": {before: deploy{files: "c=x", services: a("'./data:/d', './c:/c'")},
-		now:  deploy{onNode: true, files: "c=x", has: "$DIR/c", services: a("'./data:/d', './c:/c'")},
+	"on a node, after a laptop": {before: deploy{files: "c=x", services: a("'./data:/d', './c:/c:ro'")},
+		now:  deploy{onNode: true, files: "c=x", has: "$DIR/c", services: a("'./data:/d', './c:/c:ro'")},
 		want: []string{"a: s_data@/d [.]@/c;"}},
-	"an older swarm": {now: deploy{old: true, services: a("'./data:/d'")},
-		want: []string{"needs meshswarm 0.4", "a: $DIR/data@/d;"}},
 	"an imported volume": {now: deploy{files: "data/db=LARGE", volumes: "s_data", services: a("'./data:/d'")},
 		want: []string{"a: s_data@/d;"}},
 
@@ -362,10 +347,9 @@ var guesses = map[string]adaptation{
 			"c.yml:3: service b: x-mount belongs in a mount"}},
 
 	"all refusals in one run": {now: deploy{
-		files:    `big/f=LARGE db/app.db=SQLite_format_3\0 out/l->/etc/passwd`,
-		services: a("'./big:/1', './db:/2', './out:/3'") + b("'/var/run/docker.sock:/s'")},
-		want: []string{"./big: it has more than the 1000 KiB",
-			"./db: app.db is a program's data", "volume import s_db", "leads out of the project",
+		files:    `db/app.db=SQLite_format_3\0 ../other/f=x out->../other`,
+		services: a("'./db:/2', './out:/3'") + b("'/var/run/docker.sock:/s'")},
+		want: []string{"./db: app.db is a program's data", "volume import s_db", "leads out of the project",
 			"c.yml:3: service b: no node has /var/run/docker.sock", "`- /run/user/7/m:/run/meshswarm`"}},
 	"a missing source is an empty directory": {now: deploy{services: a("'./plugins:/p:ro', './a.conf:/a.conf'")},
 		want: []string{"warning: c.yml:2: service a: ./plugins: neither this machine nor a node has it",
@@ -381,8 +365,8 @@ var guesses = map[string]adaptation{
 	"options of a service that was scaled to 0": {before: deploy{services: "a: {image: i, scale: 0}"},
 		now:  deploy{services: a(""), lacks: []state.Obstacle{{Kind: state.LacksBridge}}},
 		want: []string{"warning:", "a:;"}},
-	"what was sent is missing": {before: deploy{files: "c/a=x", services: a("'./c:/c'")},
-		now: deploy{services: a("'./c:/c'")}, want: []string{"error:", "deploy from a checkout that has it"}},
+	"what was sent is missing": {before: deploy{files: "c/a=x", services: a("'./c:/c:ro'")},
+		now: deploy{services: a("'./c:/c:ro'")}, want: []string{"error:", "deploy from a checkout that has it"}},
 	"a volume is replaced": {before: deploy{services: a("'./data:/d'")}, now: deploy{services: a("'./data2:/d'")},
 		want: []string{"error:", "has its data at /d in volume s_data, from ./data"}},
 	"a path that someone may create": {now: deploy{services: a("'/srv/x:/d'")},
@@ -421,39 +405,9 @@ var guesses = map[string]adaptation{
 		lacks: []state.Obstacle{{Kind: state.LacksBridge}}}, want: []string{"warning:", "a:;"}},
 }
 
-func TestGuesses(t *testing.T) {
-	for name, c := range guesses {
-		c.before.guesses, c.now.guesses = true, true
+func TestAdaptations(t *testing.T) {
+	for name, c := range adaptations {
 		t.Run(name, c.check)
-	}
-}
-
-// A swarm that has been upgraded from 0.4 gives its services what they had.
-func TestUpgradeKeepsMounts(t *testing.T) {
-	for name, c := range guesses {
-		t.Run(name, func(t *testing.T) {
-			if c.before.services != "" {
-				return
-			}
-			c.now.guesses = true
-			deployed, had := c.now.run(t, nil)
-			if strings.Contains(had, "error:") || strings.Contains(had, "$DIR") || c.now.old {
-				return
-			}
-			c.now.guesses = false
-			stack, got := c.now.run(t, deployed)
-			if strings.Contains(got, "error:") {
-				t.Fatal(got)
-			}
-			for i, s := range stack.Services {
-				if !reflect.DeepEqual(s.Spec.TaskTemplate, deployed.Services[i].Spec.TaskTemplate) {
-					t.Errorf("service %s had\n%s\nand gets\n%s", s.Key, had, got)
-				}
-			}
-			if !reflect.DeepEqual(stack.Secrets, deployed.Secrets) {
-				t.Errorf("the files were\n%s\nand are\n%s", had, got)
-			}
-		})
 	}
 }
 
@@ -474,19 +428,5 @@ func (c adaptation) check(t *testing.T) {
 	}
 	if again, _ := c.now.run(t, stack); fmt.Sprint(describe(t, again)) != fmt.Sprint(describe(t, stack)) {
 		t.Errorf("the next deploy, from another checkout, has %v:\n%s", describe(t, again), got)
-	}
-}
-
-// A change of these bytes would replace the tasks of all services with files at their next deploy.
-func TestArchiveIsTheSameEverywhere(t *testing.T) {
-	dir := writeCheckout(t, "a=text sub/run*=#!/bin/sh .DS_Store=x")
-	if err := os.Chtimes(filepath.Join(dir, "a"), time.Time{}, time.Unix(1e9, 0)); err != nil {
-		t.Fatal(err)
-	}
-	for _, system := range []string{runtime.GOOS, "windows"} {
-		packed := archive{machine: compose.Machine{System: system}, roots: []string{dir}}
-		if err := packed.pack(dir); err != nil || hash(packed.data.String()) != "7f785601" {
-			t.Errorf("on %s: %s, %v", system, hash(packed.data.String()), err)
-		}
 	}
 }

@@ -21,7 +21,7 @@ var credentials = []string{".aws", ".azure", ".config/gcloud", ".config/gh", ".d
 
 // isOwn reports whether a place is a project path, and so stands for files of this machine.
 func (a *adapter) isOwn(p *place) bool {
-	if p.InProject() || !p.AtHome || a.swarm.Guesses {
+	if p.InProject() || !p.AtHome {
 		return p.InProject()
 	}
 	return !slices.ContainsFunc(credentials, func(name string) bool {
@@ -70,7 +70,7 @@ func (a *adapter) byRules(p *place) (kind string) {
 func (a *adapter) checkoutWins(p *place) bool {
 	info, err := os.Stat(p.Source)
 	switch {
-	case err != nil, a.swarm.Guesses:
+	case err != nil:
 		return false
 	case info.IsDir():
 		return !a.isWritten(p) && hasContent(p.Source, nil)
@@ -86,7 +86,7 @@ func (a *adapter) isOnNode(p *place) bool {
 	}
 	isEmptyThere := a.swarm.nodeWithFiles(p.Source) == nil
 	hasFilesHere := isDir(p.Source) && hasContent(p.Source, nil)
-	return a.swarm.Guesses || !isEmptyThere || !hasFilesHere
+	return !isEmptyThere || !hasFilesHere
 }
 
 // adoptVolumes turns existing plain volumes into seeded ones, which receive the checkout's files from now on. It does
@@ -99,7 +99,7 @@ func (a *adapter) adoptVolumes() {
 		stands, exists := a.volumes[volume]
 		isForPath := stands == "" || stands == p.Path
 		isPlain := exists && isForPath && a.seeded[volume] == ""
-		if !isPlain || a.swarm.Guesses || !isDir(p.Source) {
+		if !isPlain || !isDir(p.Source) {
 			continue
 		}
 		isImported := stands == "" && p.As == ""

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	sqlite  = `SQLite_format_3\0`
-	builtIn = "a: {build: ., image: i, volumes: ['.:/app']}"
+	sqlite      = `SQLite_format_3\0`
+	withoutCode = "a: {build: ., image: i}"
+	builtIn     = "a: {build: ., image: i, volumes: ['.:/app']}"
 )
 
 var uploads = deploy{files: "up/a=x", services: a("'./up:/up'")}
@@ -58,9 +59,14 @@ var rules = map[string]adaptation{
 		now:  deploy{services: builtIn + b("'./media:/m:ro'")},
 		want: []string{"b: s_project/media[./ c.yml media/]@/m:ro;"}},
 	"omitted": {now: deploy{services: a(long(".", "omit")) + b("'.:/app'")}, want: []string{"a:;", "b: s_project["}},
-	"dropped by 0.4": {before: deploy{guesses: true, files: "Dockerfile=COPY_._.", services: builtIn},
-		now: deploy{files: "Dockerfile=COPY_._.", services: builtIn}, want: []string{"x-mount: copy"}},
-	"added to a newer service": {before: deploy{services: "a: {build: ., image: i}"},
+	"dropped by 0.4, and then omitted": {before: deploy{of04: true, services: withoutCode},
+		now:  deploy{files: "Dockerfile=COPY_._.", services: strings.Replace(builtIn, "'.:/app'", long(".", "omit"), 1)},
+		want: []string{"a:;"}},
+	"added to a service of 0.4 whose image lacks it": {before: deploy{of04: true, services: withoutCode},
+		now: deploy{files: "Dockerfile=FROM_x", services: builtIn}, want: []string{"a: s_project["}},
+	"or has it at another path": {before: deploy{of04: true, services: withoutCode},
+		now: deploy{files: `Dockerfile=WORKDIR_/a\nCOPY_._.`, services: builtIn}, want: []string{"a: s_project["}},
+	"added to a newer service": {before: deploy{services: withoutCode},
 		now: deploy{files: "Dockerfile=COPY_._.", services: builtIn}, want: []string{"a: s_project["}},
 
 	"a database at first": {now: deploy{files: "db/app.db=" + sqlite, services: a("'./db:/d'")},
@@ -75,10 +81,6 @@ var rules = map[string]adaptation{
 		want: []string{"a: s_up[as deployed]@/up;"}},
 	"a directory that has become a file": {before: uploads, now: deploy{files: "up=x", services: uploads.services},
 		want: []string{"error:", "between a file and a directory"}},
-	"conflicts": {before: uploads,
-		now: deploy{files: "up/edited=2 up/same=1 up/both=x up/.gitignore=log up/log=x", services: uploads.services,
-			changed: "s_up/edited=1 s_up/same=1 s_up/removed=1 s_up/both s_up/upload s_up/log"},
-		want: []string{"have changed ./up/both, ./up/edited, ./up/removed, so", "cp ./up/both s_a:/up/both"}},
 
 	"adding :ro": {before: uploads, now: deploy{files: "up/a=x", services: a("'./up:/up:ro'")},
 		want: []string{"a: [./ a]@/up;"}},
@@ -93,15 +95,11 @@ var rules = map[string]adaptation{
 		now: deploy{files: "new/a=x", changed: "s_up/new", services: a("'./new:/up'")},
 		want: []string{"error:", "has its data at /up in volume s_up, from ./up",
 			"volume export s_up | meshswarm volume import s_new"}},
-	"what 0.4 has sent stays read-only": {before: deploy{guesses: true, files: "up/a!=x", services: uploads.services},
-		now:  deploy{files: "up/a!=y", services: uploads.services},
-		want: []string{"a: [./ a]@/up;", "x-mount: copy"}},
-	"until x-mount says otherwise": {before: deploy{guesses: true, files: "up/a=x", services: a("'./up:/d'")},
+	"a plain archive gives way to x-mount": {before: deploy{of04: true, files: "up/a=x", services: a("'./up:/d:ro'")},
 		now: deploy{files: "up/a=x", services: a(long("./up", "copy"))}, want: []string{"a: s_up[./ a]@/d;"}},
-	"and may outgrow its form": {before: deploy{guesses: true, files: "c/a=x", services: a("'./c:/c:ro'")},
-		now: deploy{files: "c/a=LARGE", services: a("'./c:/c:ro'")}, want: []string{`"Directory":true}@/c;`}},
-	"x-mount: copy with 0.4": {now: deploy{guesses: true, files: "up/a=x", services: a(long("./up", "copy"))},
-		want: []string{"error:", "needs meshswarm 0.5"}},
+	"but not to an empty volume": {before: deploy{of04: true, files: "up/a=x", services: a("'./up:/up:ro'")},
+		now:  deploy{today: true, services: uploads.services},
+		want: []string{"error:", "deploy from a checkout that has it"}},
 	"x-mount: copy over a plain volume": {before: deploy{services: a("'./up:/d'")},
 		now:  deploy{files: "up/a=x", services: a(long("./up", "copy"))},
 		want: []string{"a: s_up[./ a]@/d;"}},

@@ -143,25 +143,12 @@ func (a *adapter) addSeed(p *place, uses []volumeUse) (secret string, _ error) {
 		a.warn(p, "what cannot be read is not sent: %s", List(t.unreadable))
 	}
 	a.noteScript(p, t.script)
-	if o != nil {
-		s.tree = t
-		return a.succeed(p, s, uses)
-	}
-	t.requireMounts(uses)
-	a.addChanges(p, t, checkout.Changes{Conflicts: a.olderConflicts(p, t)}, uses)
-	secret = a.seedName(p.root)
-	if err := a.pack(secret, p.root, t); err != nil {
-		return "", err
-	}
-	return secret, nil
+	s.tree = t
+	return a.succeed(p, s, uses)
 }
 
-// originsFor reads the past of a place's volume into s, and returns what finds the origins of its files. That is nil
-// for a swarm that records none.
+// originsFor reads the past of a place's volume into s, and returns what finds the origins of its files.
 func (a *adapter) originsFor(p *place, s *succession) (_ *origins, err error) {
-	if !a.swarm.RecordsOrigins {
-		return nil, nil
-	}
 	volume := a.volumeName(p.root)
 	if _, exists := a.volumes[volume]; exists {
 		if s.last, err = a.lastVersion(a.seedName(p.root)); err != nil {
@@ -208,7 +195,7 @@ func (a *adapter) readSeed(p *place, source string, uses []volumeUse, o *origins
 		return nil, err
 	}
 	t := a.newTree()
-	t.isSeed, t.origins = true, o
+	t.origins = o
 	t.isHidden = func(name string) bool {
 		covers := func(u volumeUse) bool { return slices.Contains(u.inner, name) }
 		shows := func(u volumeUse) bool { return u.sees(name) && !covers(u) }
@@ -218,9 +205,7 @@ func (a *adapter) readSeed(p *place, source string, uses []volumeUse, o *origins
 	if isFile(source) {
 		name = path.Base(p.root)
 		t.require(".")
-		if o != nil {
-			t.setTerms(checkout.Terms{})
-		}
+		t.setTerms(checkout.Terms{})
 	}
 	return t, t.read(a.Dir, source, name)
 }

@@ -2,7 +2,6 @@ package project
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -55,7 +54,7 @@ func (a *adapter) succeed(p *place, s *succession, uses []volumeUse) (secret str
 }
 
 // needsAnotherRound reports whether the deployed seed has files that were left alone, and would arrive now: what tasks
-// had written in their group is gone, or git tracks them. A seed of 0.5 waits for an edit, so that an upgrade restarts
+// had written in their group is gone, or git tracks them. A stored seed of 0.5 waits for an edit, so that an upgrade restarts
 // nothing.
 func (s *succession) needsAnotherRound(c checkout.Changes) bool {
 	if _, isPartial := s.have.Changed[checkout.Top]; isPartial || !s.hasArrived() || !s.last.files.HasOrigins() {
@@ -78,8 +77,7 @@ func (a *adapter) addChanges(p *place, t *tree, c checkout.Changes, uses []volum
 	c.Conflicts = slices.DeleteFunc(c.Conflicts, t.isLeftOut)
 	use := uses[max(0, slices.IndexFunc(uses, func(u volumeUse) bool { return !u.ReadOnly }))]
 	f := newFileChanges(p.root, c, mountOf(use.service, use.Mount))
-	f.Secret = a.seedName(p.root)
-	if t.origins != nil && len(t.origins.withheld) > 0 {
+	if len(t.origins.withheld) > 0 {
 		f.Warnings = append(f.Warnings, withheldWarning(p, p.root, t.origins))
 	}
 	a.Files = append(a.Files, f)
@@ -92,20 +90,4 @@ func withheldWarning(p *place, root string, o *origins) string {
 	}
 	return fmt.Sprintf("%s is not sent: %s started empty, so it receives only what git tracks; %s write %s",
 		List(inProject(root, o.withheld)), root, remedy, line(p.Bind, compose.MountCopy))
-}
-
-// olderConflicts returns the files that both a task and the checkout have changed, on a swarm whose nodes report no
-// checkout.Contents.
-func (a *adapter) olderConflicts(p *place, t *tree) []string {
-	local := t.files()
-	conflicts := map[string]bool{}
-	for _, n := range a.swarm.Nodes {
-		for name, seeded := range n.ChangedFiles[a.volumeName(p.root)] {
-			neverSent := seeded == "" && local[name].NeverAdded
-			if local[name].Hash != seeded && !neverSent {
-				conflicts[name] = true
-			}
-		}
-	}
-	return slices.Sorted(maps.Keys(conflicts))
 }

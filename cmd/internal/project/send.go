@@ -19,17 +19,11 @@ import (
 
 // send packs the files of a place, and replaces its bind mounts by a read-only mount of those files.
 func (a *adapter) send(p *place) error {
-	if a.swarm.Guesses || a.staysPlain(p) {
-		err := a.sendPlain(p)
-		isOutgrown := errors.Is(err, errTooLarge) || errors.Is(err, errLink)
-		if a.swarm.Guesses || !isOutgrown {
-			return err
-		}
-		if p.writes && p.As == "" {
-			// Later deploys would take the new form for a mount that has lost its :ro.
-			return fmt.Errorf("%w. Or add :ro, or write %s", err, line(p.Bind, compose.MountCopy))
-		}
+	if a.staysPlain(p) && !isMissing(p.Source) {
+		return fmt.Errorf("it is deployed in the form of meshswarm 0.4, which this command no longer sends: deploy "+
+			"once with --adopt-defaults, and then it %s", a.plainChange(p))
 	}
+
 	t := a.newTree()
 	t.isHidden = func(name string) bool {
 		return !slices.ContainsFunc(p.binds, func(b compose.Bind) bool {
@@ -121,6 +115,10 @@ func (a *adapter) noteScript(p *place, name string) {
 		a.note(p.Bind, "%s is a script with Windows line endings (CRLF), which Linux cannot run: save it with LF", name)
 	}
 }
+
+// plainOwner is the owner in a reference to a plain archive, which has neither links nor private modes. That is the
+// archive of a missing path, or one that 0.4 has stored. References to other archives name no owner.
+const plainOwner = "0"
 
 // sendEmpty gives the services an empty directory for a missing path, as Compose does.
 func (a *adapter) sendEmpty(p *place) error {

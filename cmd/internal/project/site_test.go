@@ -1,9 +1,11 @@
 package project
 
 import (
+	"archive/tar"
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"os/exec"
@@ -27,9 +29,9 @@ import (
 // of agent/internal/volume/seed show that a real one does, too.
 type site struct {
 	*testing.T
-	// level5 is a swarm of 0.5, and olderDefaults a stack of that time.
-	level5, olderDefaults bool
-	readOnly, removes     bool
+	// of05 has the swarm store seeds as 0.5 did, without origins.
+	of05, olderDefaults bool
+	readOnly, removes   bool
 
 	secrets []swarm.Secret
 	// history has the spec of each deploy that has changed it. report is that of the last deploy.
@@ -86,7 +88,7 @@ func (s *site) contents() checkout.Contents {
 
 func (s *site) swarm() *Swarm {
 	w := &Swarm{
-		RecordsOrigins: !s.level5, TodaysDefaults: !s.level5 && !s.olderDefaults, RemovesLeftovers: s.removes,
+		TodaysDefaults: !s.olderDefaults, RemovesLeftovers: s.removes,
 		Secrets: s.secrets, Archives: s, Nodes: make([]Node, 1),
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{},
 	}
@@ -166,6 +168,9 @@ func (s *site) deployFrom(dir string) (restarts bool) {
 
 // store returns the name and ID of the version with a secret's content.
 func (s *site) store(spec swarm.SecretSpec) string {
+	if s.of05 {
+		spec.Data = s.withoutOrigins(spec.Data)
+	}
 	for _, have := range s.secrets {
 		if bytes.Equal(have.Spec.Data, spec.Data) {
 			return have.ID
@@ -176,6 +181,22 @@ func (s *site) store(spec swarm.SecretSpec) string {
 	created := swarm.Meta{CreatedAt: time.Unix(1e9+int64(len(s.secrets)), 0)}
 	s.secrets = append(s.secrets, swarm.Secret{ID: spec.Name, Meta: created, Spec: spec})
 	return spec.Name
+}
+
+// withoutOrigins returns a seed with the marks of 0.5.
+func (s *site) withoutOrigins(seed []byte) []byte {
+	var old bytes.Buffer
+	r := tar.NewReader(bytes.NewReader(seed))
+	w := tar.NewWriter(&old)
+	for h, err := r.Next(); err != io.EOF; h, err = r.Next() {
+		s.must(err)
+		checkout.Mark(h, checkout.Marks{NeverAdded: checkout.MarksOf(h).Origin == checkout.Ignored})
+		s.must(w.WriteHeader(h))
+		_, err = io.Copy(w, r)
+		s.must(err)
+	}
+	s.must(w.Close())
+	return old.Bytes()
 }
 
 // rollBack restores an entry of the history, and returns its plan.

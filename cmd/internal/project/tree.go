@@ -3,7 +3,6 @@ package project
 import (
 	"archive/tar"
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -59,9 +58,7 @@ type tree struct {
 	secretFiles []string
 	// isHidden reports whether other mounts cover an entry. It is then sent empty.
 	isHidden func(name string) bool
-	// isSeed is set for the files of a volume. Those never include a program's data.
-	isSeed bool
-	// origins is nil unless it is a seed for a swarm that records them.
+	// origins is set for a seed, and only for that.
 	origins *origins
 	// maxSize and maxEntries limit what is read.
 	maxSize    int64
@@ -106,6 +103,9 @@ func looksLikeDatabase(file string) bool {
 	return dataFile.MatchString(name) || path.Ext(name) == ".db"
 }
 
+// isSeed reports whether the tree is for a volume, and not for a read-only path.
+func (t *tree) isSeed() bool { return t.origins != nil }
+
 // read adds the file or directory at source to the tree, under name. If source itself is a link, it is followed, as
 // engines do for a bind mount.
 func (t *tree) read(project, source, name string) error {
@@ -117,13 +117,9 @@ func (t *tree) read(project, source, name string) error {
 		return fmt.Errorf("%s is neither a file nor a directory", source)
 	}
 	var at position
-	if t.isSeed && info.IsDir() {
-		top := topOf(project)
-		if t.origins == nil { // the archive has to be that of 0.5
-			top = cmp.Or(repositoryAbove(project), project)
-		}
+	if t.isSeed() && info.IsDir() {
 		var ignored bool
-		if at.rules, ignored = ignoreRulesAbove(top, source); ignored {
+		if at.rules, ignored = ignoreRulesAbove(topOf(project), source); ignored {
 			at.group = "./*"
 		}
 	}
@@ -141,14 +137,12 @@ type position struct {
 
 func (t *tree) add(at position, info fs.FileInfo) (err error) {
 	e := entry{Header: tar.Header{Name: at.name, Mode: t.mode(info.Mode())}}
-	if t.origins != nil {
+	if t.isSeed() {
 		marks := t.origins.of(at, info.Mode())
 		if t.origins.leavesOut(at, info.Mode(), marks.Origin) {
 			return nil
 		}
 		checkout.Mark(&e.Header, marks)
-	} else if t.isSeed && at.name != "." {
-		checkout.Mark(&e.Header, checkout.Marks{NeverAdded: at.group != "" || looksLikeDatabase(at.file)})
 	}
 	if len(t.entries) >= t.maxEntries {
 		return errHuge
@@ -168,12 +162,12 @@ func (t *tree) add(at position, info fs.FileInfo) (err error) {
 		return nil // a socket or a pipe belongs to a program on this machine
 	case hidden:
 		t.addEmptyFile(e)
-	case t.isSeed && isDatabase(at.file):
+	case t.isSeed() && isDatabase(at.file):
 		t.data = append(t.data, at.name)
 	default:
 		err = t.addFile(e, at.file, info)
 	}
-	if t.isSeed && errors.Is(err, fs.ErrPermission) {
+	if t.isSeed() && errors.Is(err, fs.ErrPermission) {
 		t.unreadable = append(t.unreadable, at.name)
 		return nil
 	}
@@ -201,7 +195,7 @@ func (t *tree) addDirectory(at position) error {
 	if err != nil {
 		return err
 	}
-	if t.isSeed {
+	if t.isSeed() {
 		for _, child := range children {
 			if slices.Contains(serverFiles, child.Name()) {
 				t.data = append(t.data, path.Join(at.name, child.Name()))
@@ -236,7 +230,7 @@ func (t *tree) groupOf(dir, at position, kind fs.FileMode) string {
 	if pattern := at.rules.pattern(at.file, kind); pattern != "" {
 		return dir.name + "/" + pattern
 	}
-	if t.origins != nil {
+	if t.isSeed() {
 		return t.origins.groupBefore(at)
 	}
 	return ""
@@ -317,7 +311,7 @@ func (t *tree) files() checkout.Files {
 // markMounted has a volume get an entry even if git ignores it.
 func (t *tree) markMounted(e *entry) {
 	marks := checkout.MarksOf(&e.Header)
-	marks.NeverAdded, marks.Mounted = false, marks.Origin == checkout.Ignored || e.isCarried
+	marks.Mounted = marks.Origin == checkout.Ignored || e.isCarried
 	checkout.Mark(&e.Header, marks)
 }
 

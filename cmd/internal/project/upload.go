@@ -217,9 +217,9 @@ func (u Upload) image(swarmID string) (checkout.Image, error) {
 	fmt.Fprintln(hashed, swarmID)
 	var size byteCounter
 	for _, e := range u.entries {
-		marks := checkout.MarksOf(&e.Header)
-		fmt.Fprintf(hashed, "%q %c %o %q %s %t\n", e.Name, e.Typeflag, e.Mode, e.Linkname, e.hash, marks.NeverAdded)
-		if !marks.NeverAdded && len(e.PAXRecords) > 0 { // the images of 0.5 keep their names
+		// The format is fixed, including its last word: another name for the same files would replace their tasks.
+		fmt.Fprintf(hashed, "%q %c %o %q %s false\n", e.Name, e.Typeflag, e.Mode, e.Linkname, e.hash)
+		if len(e.PAXRecords) > 0 {
 			fmt.Fprintf(hashed, "%q\n", e.PAXRecords)
 		}
 	}

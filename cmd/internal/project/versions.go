@@ -83,8 +83,8 @@ type version struct {
 	files checkout.Files
 }
 
-// lastVersion returns the newest version of a secret that a service has. If none has any, as after a deploy by the
-// command of 0.4, it returns the newest that is left.
+// lastVersion returns the newest version of a secret that a service has. If none has any, as after a rollback to
+// a deploy without one, it returns the newest that is left.
 func (a *adapter) lastVersion(secret string) (v version, err error) {
 	for _, s := range a.swarm.Secrets {
 		if s.Spec.Name != secret && s.Spec.Labels[state.LabelVersionOf] != secret {

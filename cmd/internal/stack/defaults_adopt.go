@@ -3,8 +3,12 @@ package stack
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -137,11 +141,24 @@ func (plan *stackPlan) checkAdopted(ctx context.Context, s *compose.Service) err
 	if !plan.o.adopt {
 		return nil
 	}
+
 	paths, err := plan.lostPaths(ctx, s)
+	when := " in a deploy without --adopt-defaults"
+	if plan.o.paths.NeedsDefaults { // there can be no such deploy, so the remedy has to count in this one
+		when = ""
+		paths = slices.DeleteFunc(paths, func(at string) bool { return hasNamedVolumeAt(&s.Spec, at) })
+	}
 	if len(paths) == 0 {
 		return err
 	}
-	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s: %s "+
-		"in a deploy without --adopt-defaults, or give it the label %s=false if the files do not matter; nothing was "+
-		"changed", at(s), s.Spec.Name, paths[0], plan.saveDropped(s.Spec.Name, paths[0]), state.LabelKeepUnnamed)
+
+	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s: "+
+		"%s%s, or give it the label %s=false if the files do not matter; nothing was changed", at(s), s.Spec.Name,
+		paths[0], plan.saveDropped(s.Spec.Name, paths[0]), when, state.LabelKeepUnnamed)
+}
+
+func hasNamedVolumeAt(spec *swarm.ServiceSpec, target string) bool {
+	return slices.ContainsFunc(spec.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool {
+		return m.Type == mount.TypeVolume && m.Source != "" && path.Clean(m.Target) == target
+	})
 }

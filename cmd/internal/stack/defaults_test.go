@@ -106,6 +106,31 @@ func TestAdoptingKeepsData(t *testing.T) {
 	}
 }
 
+// A stack that cannot be deployed without today's defaults has to be able to follow the remedy while it adopts them.
+func TestAdoptingWithNamedVolume(t *testing.T) {
+	const running, named = "a: {image: 'a:1'}", "a: {image: 'a:1', volumes: ['data:/html']}"
+	dropped := ownapi.Stats{Paths: []state.NodePath{
+		{DataPath: state.DataPath{Kind: state.PathDropped, Path: "/html", Service: "s_a"}},
+	}}
+	for _, c := range []struct {
+		files                    string
+		needsDefaults, isRefused bool
+	}{
+		{files: named, isRefused: true},
+		{files: named, needsDefaults: true},
+		{files: "a: {image: 'a:2'}", needsDefaults: true, isRefused: true},
+	} {
+		plan, _ := deployCase{files: c.files, running: running, stats: dropped}.plan(t)
+		plan.o.adopt = true
+		plan.o.paths.NeedsDefaults = c.needsDefaults
+		planAndExplain(t, plan)
+
+		if err := plan.checkAdopted(t.Context(), &plan.stack.Services[0]); (err != nil) != c.isRefused {
+			t.Errorf("%+v: checkAdopted returns %v", c, err)
+		}
+	}
+}
+
 func TestOlderStackNamesWhatItLacks(t *testing.T) {
 	const plain, site = "a: {image: 'a:1'}", "a: {image: 'a:1', x-web: 'a.test:80'}"
 	for name, c := range map[string]struct {

@@ -176,7 +176,7 @@ func (plan *stackPlan) review(ctx context.Context) error {
 		}
 	}
 	ofStack := []func(context.Context) error{
-		plan.sharedVolumes, plan.sharedWriters, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
+		plan.sharedVolumes, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
 		plan.warnOfTwin, plan.warnOfNoWAL,
 	}
 	for _, check := range ofStack {

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -23,7 +24,11 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/defaults"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -63,11 +68,15 @@ func TestAsDocker(t *testing.T) {
 				}
 				return
 			}
-			for _, s := range ours.services { // with docker, a service keeps no unnamed volume
+			for _, s := range ours.services { // docker gives a service no defaults, aliases or devices
 				labels, _ := s.(map[string]any)["Labels"].(map[string]any)
-				delete(labels, state.LabelKeepUnnamed)
-				delete(labels, state.LabelUnnamedGeneration)
+				for _, d := range defaults.OfServices {
+					key, _, _ := strings.Cut(d.Label(), "=")
+					delete(labels, key)
+				}
 				delete(labels, state.LabelAliases)
+				delete(labels, devices.Label)
+				delete(labels, devices.ProblemsLabel)
 			}
 			diff := cmp.Diff(theirs.services, ours.services) + cmp.Diff(theirs.networks, ours.networks)
 			switch {
@@ -218,6 +227,27 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		made.Spec.Mode = swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(0))}}
 		s.created = append(s.created, made) // without replicas, it keeps no other service waiting
 		created("id-" + body.Name)
+	case "GET" + ownapi.PathIndex:
+		w.Header().Set(ownapi.LevelHeader, strconv.Itoa(state.Level))
+	case "GET/meshswarm/stacks/shop/history":
+		answer([]state.Deploy{})
+	case "GET/meshswarm/volumes":
+		var list ownapi.VolumeList
+		for _, name := range []string{"theirs", "their-data", "films"} {
+			var v ownapi.SwarmVolume
+			v.Name = name
+			list.Volumes = append(list.Volumes, v)
+		}
+		answer(list)
+	case "GET/meshswarm/stats", "POST/meshswarm/dry-run":
+		answer(struct{}{})
+	case "POST/meshswarm/stacks/shop/submit":
+		var request ownapi.DeployRequest
+		json.Unmarshal(text, &request)
+		for _, one := range request.Services {
+			s.services[one.Spec.Name] = plainJSON([]byte(jsonOf(one.Spec)))
+		}
+		answer(ownapi.DeployProgress{Number: 1, Phase: state.PhaseEnded, Applied: true, Outcome: state.DeploySucceeded})
 	case "GET/tasks":
 		answer([]swarm.Task{})
 	case "GET/nodes":
@@ -234,7 +264,8 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // plainJSON is a document without empty values, because docker commands of different versions send those differently,
-// and without what docker does not support: addresses of published ports, and the creation of bind mounts' directories.
+// and without what docker does not support: addresses of published ports, and the digests and the creation of bind
+// mounts' sources.
 func plainJSON(text []byte) any {
 	var v any
 	json.Unmarshal(text, &v)
@@ -246,7 +277,9 @@ func prune(v any) any {
 	case map[string]any:
 		for k, one := range v {
 			v[k] = prune(one)
-			if empty(v[k]) || strings.HasPrefix(k, compose.LabelPublish) || k == "CreateMountpoint" {
+			isOurs := strings.HasPrefix(k, compose.LabelPublish) || k == checkout.LabelBoundFiles ||
+				k == "CreateMountpoint"
+			if empty(v[k]) || isOurs {
 				delete(v, k)
 			}
 		}

@@ -110,6 +110,10 @@ func splitServiceName(name string, keys []string) (stack, key string) {
 
 // load reads the files as a deploy does. Its notes are shown only if they may explain an error.
 func (f *Profiles) load(ctx context.Context, node *client.Client, name, key string) (*compose.Stack, error) {
+	if err := checkLevel(ctx, node); err != nil {
+		return nil, err
+	}
+
 	var notes bytes.Buffer
 	stack, err := loadProject(ctx, f.printingTo(&notes), node, &f.o, name)
 	if err != nil {

@@ -1,9 +1,7 @@
 package stack
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,8 +10,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -63,72 +59,6 @@ func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// sharedWriters prints notes on tasks that may come to write to the same files while the file locks of one of them hold
-// only inside that task (state.PrivateLocks). It assumes tasks of the stack on every node that could get them, beside
-// the tasks that run now.
-func (plan *stackPlan) sharedWriters(ctx context.Context) error {
-	var services []swarm.Service
-	inStack := map[string]bool{}
-	for _, s := range plan.stack.Services {
-		inStack[s.Spec.Name] = true
-		if len(state.WritableMounts(&s.Spec.TaskTemplate)) > 0 {
-			services = append(services, swarm.Service{ID: s.Spec.Name, Spec: s.Spec})
-		}
-	}
-	if len(services) == 0 {
-		return nil
-	}
-	nodes, _ := plan.node.NodeList(ctx, swarm.NodeListOptions{}) // the deploy goes on without the notes
-	nodes = slices.DeleteFunc(nodes, func(n swarm.Node) bool { return !state.RuntimeOf(&n.Description).CanGVisor })
-	if len(nodes) == 0 {
-		return ctx.Err()
-	}
-	running := filters.NewArgs(filters.Arg("desired-state", string(swarm.TaskStateRunning)))
-	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: running})
-	if err != nil {
-		return err
-	}
-	for _, s := range services {
-		tasks = append(tasks, possibleTasks(s, nodes)...)
-	}
-	others, err := plan.node.ServiceList(ctx, swarm.ServiceListOptions{})
-	if err != nil {
-		return err
-	}
-	others = slices.DeleteFunc(others, func(s swarm.Service) bool { return inStack[s.Spec.Name] })
-	for _, w := range health.SharedWriters(nodes, append(services, others...), tasks) {
-		if slices.ContainsFunc(w.Services, func(name string) bool { return inStack[name] }) {
-			plan.note("%s", w)
-		}
-	}
-	return nil
-}
-
-// possibleTasks returns, for each node, as many tasks as a service could run there at once, but at most two.
-func possibleTasks(s swarm.Service, nodes []swarm.Node) (tasks []swarm.Task) {
-	spec, most := state.TaskSpecOf(&s.Spec), uint64(1)
-	if r := s.Spec.Mode.Replicated; r != nil && r.Replicas != nil {
-		most = *r.Replicas
-	} else if j := s.Spec.Mode.ReplicatedJob; j != nil && j.MaxConcurrent != nil {
-		most = *j.MaxConcurrent
-	}
-	most = min(most, 2, cmp.Or(command.ValueOf(spec.Placement).MaxReplicas, 2))
-	placeable := sched.Placeable(spec.Placement)
-	for _, n := range nodes {
-		node := &state.Node{ID: n.ID, Spec: n.Spec, Role: n.Spec.Role, Description: n.Description, Status: n.Status}
-		if !placeable(node) {
-			continue
-		}
-		for i := range int(most) {
-			tasks = append(tasks, swarm.Task{
-				ID: fmt.Sprint(s.ID, ".", i), ServiceID: s.ID, Slot: i + 1, NodeID: n.ID, Spec: spec,
-				Status: swarm.TaskStatus{State: swarm.TaskStateRunning},
-			})
-		}
-	}
-	return tasks
 }
 
 // hasDataApart reports whether a service's volumes have data on more than one node, or may get it from running tasks.

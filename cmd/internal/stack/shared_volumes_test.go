@@ -41,6 +41,7 @@ volumes: {html: , data: }
 					plan.have.services[s.Spec.Name] = swarm.Service{Spec: s.Spec}
 				}
 			}
+			plan.decideDefaults()
 			if err := plan.planServices(t.Context()); err != nil {
 				t.Fatal(err)
 			}

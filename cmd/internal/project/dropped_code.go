@@ -14,50 +14,42 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The nodes of 0.4 cannot start a volume with a checkout's files, so the command has to guess what a mount is for. This
-// file serves only such swarms (Swarm.Guesses), and the services that they have created, which keep their mounts
-// until their stack has today's defaults.
+// This file recognizes stored services from which 0.4 has dropped the mount of their source code. Mounting it unasked
+// would put all their replicas on one node.
 
-// isCode reports whether a mount only serves development: it hides the image's code behind the laptop's.
-func (a *adapter) isCode(b compose.Bind) bool {
+// lacksCode reports whether a mount would hide the image's code behind the checkout's, and a deployed service of that
+// time runs without it.
+func (a *adapter) lacksCode(b compose.Bind) bool {
 	s := a.Service(b.Service)
 	deployed, exists := a.swarm.Deployed[s.Spec.Name]
-	wasGuessed := exists && !state.HabitPeers.In(deployed.Labels) // HabitPeers came with the same level as seeds
-	if !a.swarm.Guesses && !wasGuessed {
+	if !exists || state.HabitPeers.In(deployed.Labels) { // every later service has that habit
 		return false
 	}
+
 	chosenByUser := b.As != ""
-	canBeSent := b.InProject() && a.Machine.Remote && !a.swarm.Old
+	canBeSent := b.InProject() && a.Machine.Remote
 	if chosenByUser || !canBeSent {
 		return false
 	}
 	if a.swarm.nodeWithPath(b.Source) != nil || a.swarm.deployedMount(s, b.Target).Type != "" {
 		return false
 	}
-	c := deployed.TaskTemplate.ContainerSpec
-	if c == nil && a.silentNode(b) != nil {
-		return false // that node may have the path
-	}
-	if c != nil && state.HasArchiveAt(c, b.Target) {
+	if c := deployed.TaskTemplate.ContainerSpec; c != nil && state.HasArchiveAt(c, b.Target) {
 		return false // an earlier deploy has sent the files
 	}
-	hidesCode := slices.ContainsFunc(a.Services, func(o compose.Service) bool {
+
+	return slices.ContainsFunc(a.Services, func(o compose.Service) bool {
 		return o.Build != nil && o.Spec.Labels[compose.LabelImage] == s.Spec.Labels[compose.LabelImage] &&
 			holdsCode(b, o.Build)
 	})
-	return hidesCode && !a.adopts(b.Path, "is mounted, and keeps what tasks write")
 }
 
-// omitCode drops a mount for which isCode is true.
-func (a *adapter) omitCode(b compose.Bind) {
+// refuseCode stops the deploy for a mount for which lacksCode is true.
+func (a *adapter) refuseCode(b compose.Bind) {
 	a.removeMount(b)
-	remedy := "to keep that, write " + line(b, compose.MountCopy)
-	if a.swarm.Guesses {
-		remedy = "to send the files, write " + line(b, compose.MountSend)
-	}
-	text := fmt.Sprintf("service %s runs the code in its image, and loses what it writes to %s; %s", b.Service,
-		b.Target, remedy)
-	a.Conversions = append(a.Conversions, Conversion{Do: "omit", Path: b.Path, Text: text})
+	a.errs = append(a.errs, fmt.Errorf("%sservice %s: %s: it is deployed without this mount, and runs the code in its "+
+		"image: deploy once with --adopt-defaults to mount it, which puts all its tasks on one node, or write %s",
+		b.At, b.Service, b.Path, line(b, compose.MountOmit)))
 }
 
 // instruction matches the instructions of a Dockerfile that say where files go. It captures the name, and the arguments
@@ -106,27 +98,4 @@ func holdsCode(m compose.Bind, b *compose.Build) bool {
 		}
 	}
 	return false
-}
-
-// byContent guesses the kind of a path that the swarm knows nothing of, from what this machine has there. The paths
-// below it have been decided already.
-func (a *adapter) byContent(p *place) (kind string) {
-	var separate []string
-	writes := p.writes
-	for _, o := range a.places {
-		if !o.isBelow(p.Path) {
-			continue
-		}
-		if o.kind == compose.MountVolume || (p.writes && isFile(o.Source)) {
-			separate = append(separate, o.Source)
-			writes = true
-		}
-	}
-	switch missing := isMissing(p.Source); {
-	case missing && (!writes || looksLikeFile(p.Path, p.Target)):
-		p.missing = true
-	case missing, isDir(p.Source) && writes && !hasFiles(p.Source, separate):
-		return compose.MountVolume
-	}
-	return compose.MountSend
 }
