@@ -54,7 +54,7 @@ help:
 	@echo "make bench-sites    sites beside Caddy, nginx and Traefik, as root; the result goes there, too"
 	@echo "make bench-memory   what slow downloads and idle clients cost, and a manager in 512 MiB under ten times its budget; as root"
 	@echo "make bench-overload a stalled leader, slow disks and starved nodes, throttled by control groups (v1); as root"
-	@echo "make bench-idle     what idle swarms, tasks and health checks cost, beside 0.5 and Docker; as root; ONLY=empty WINDOW=1m"
+	@echo "make bench-idle     what idle swarms, tasks and health checks cost, beside the last release and Docker; as root; ONLY=empty WINDOW=1m"
 	@echo "make bench-small    100 services on three nodes with 1 GiB and a quarter of a core, under deploys; as root; LASTS=30m"
 	@echo "make clean   remove bin"
 

@@ -17,14 +17,14 @@
 //
 // # Paths
 //
-// A peer can be reached on several paths: its UDP addresses, and relays (package relay). The code calls one path a way.
+// A peer can be reached on several paths: its UDP addresses, and relays (package relay).
 // The device knows a peer only by its key, and leaves the choice to these files:
 //
 //	paths.go        holds a peer's paths, and sends on the active one. The first handshake to arrive selects the
 //	                first path
 //	path_search.go  decides which paths are probed, and when; path_message.go encodes the probes
 //	path_choice.go  decides when traffic moves to another path, and whether the path needs keepalives
-//	way.go          ranks paths, and defines when one is better than another
+//	path.go         ranks paths, and defines when one is better than another
 //	own_addrs.go    finds this node's addresses and its kind of NAT
 //	path_mtu.go     finds how large a packet to a peer may be
 //

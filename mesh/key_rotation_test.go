@@ -91,10 +91,10 @@ func changeKeys(t *testing.T, delay time.Duration) {
 		}
 	}
 	stop, done := make(chan struct{}), make(chan struct{}, 2)
-	for _, way := range [][2]*node{{a, b}, {b, a}} {
+	for _, ends := range [][2]*node{{a, b}, {b, a}} {
 		go func() {
-			if sent, got := stream(way[0], way[1], &arrived, stop); sent == 0 || got < sent {
-				t.Errorf("%s → %s: %d of %d packets lost", way[0].addr, way[1].addr, sent-got, sent)
+			if sent, got := stream(ends[0], ends[1], &arrived, stop); sent == 0 || got < sent {
+				t.Errorf("%s → %s: %d of %d packets lost", ends[0].addr, ends[1].addr, sent-got, sent)
 			}
 			done <- struct{}{}
 		}()

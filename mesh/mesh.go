@@ -68,15 +68,15 @@ type Peer struct {
 // PeerStatus is WireGuard's status of a peer.
 type PeerStatus struct {
 	Key PublicKey
-	// Endpoint is the peer's address on the direct way; it is not valid if a relay is used.
+	// Endpoint is the peer's address on the direct path; it is not valid if a relay is used.
 	Endpoint netip.AddrPort
-	// Relay is the ID of the node whose relay is used; empty on the direct way.
+	// Relay is the ID of the node whose relay is used; empty on the direct path.
 	Relay string
-	// RTT is the round trip on that way; zero if it is unknown.
+	// RTT is the round trip on that path; zero if it is unknown.
 	RTT time.Duration
-	// Silent is set if the peer has not answered on any way for some seconds.
+	// Silent is set if the peer has not answered on any path for some seconds.
 	Silent bool
-	// Avoided is how much longer a relay is used because the direct way has failed or has lost too many packets.
+	// Avoided is how much longer a relay is used because the direct path has failed or has lost too many packets.
 	Avoided time.Duration
 	// NAT is the kind of NAT that the peer reports being behind.
 	NAT NAT
@@ -280,25 +280,27 @@ func (m *Mesh) configure(dev *device.Device, have, want map[PublicKey]Peer) erro
 	for _, key := range addressedFirst(want) {
 		p := want[key]
 		old, known := have[key]
-		ways := m.paths[key]
-		if ways == nil {
-			ways = &paths{net: m.pathNet, node: p.Node}
-			m.paths[key] = ways
+		peerPaths := m.paths[key]
+		if peerPaths == nil {
+			peerPaths = &paths{net: m.pathNet, node: p.Node}
+			m.paths[key] = peerPaths
 		}
 		if p.Endpoint != old.Endpoint || !known {
-			if err := ways.configure(p.Endpoint); err != nil {
+			if err := peerPaths.configure(p.Endpoint); err != nil {
 				return fmt.Errorf("the endpoint of peer %s: %w", key, err)
 			}
 		}
 		if known && p.standby == old.standby && slices.Equal(p.AllowedIPs, old.AllowedIPs) {
 			continue
 		}
-		ways.addressed.Store(len(p.AllowedIPs) > 0)
-		c := device.PeerConfig{Route: ways, AllowedIPs: p.AllowedIPs, Standby: p.standby, Keepalive: ways.keepalive()}
+		peerPaths.addressed.Store(len(p.AllowedIPs) > 0)
+		c := device.PeerConfig{
+			Route: peerPaths, AllowedIPs: p.AllowedIPs, Standby: p.standby, Keepalive: peerPaths.keepalive(),
+		}
 		if err := dev.SetPeer(wg.NoisePublicKey(key), c); err != nil {
 			return err
 		}
-		ways.peer.Store(dev.LookupPeer(wg.NoisePublicKey(key)))
+		peerPaths.peer.Store(dev.LookupPeer(wg.NoisePublicKey(key)))
 	}
 	return nil
 }
@@ -330,8 +332,8 @@ func (m *Mesh) Peers() []PeerStatus {
 		s := PeerStatus{
 			Key: PublicKey(p.Key), LastHandshake: p.LastHandshake, RxBytes: p.RxBytes, TxBytes: p.TxBytes,
 		}
-		if ways := m.paths[s.Key]; ways != nil {
-			ways.describe(&s)
+		if peerPaths := m.paths[s.Key]; peerPaths != nil {
+			peerPaths.describe(&s)
 		}
 		out = append(out, s)
 	}
@@ -348,15 +350,15 @@ func (m *Mesh) Distance(a netip.Addr) time.Duration {
 		return 0
 	}
 	m.mu.Lock()
-	ways := m.paths[p.key]
+	peerPaths := m.paths[p.key]
 	m.mu.Unlock()
-	if ways == nil {
+	if peerPaths == nil {
 		return 0
 	}
-	return ways.distance()
+	return peerPaths.distance()
 }
 
-// Unreached returns the IDs of the peers that no way has reached for some time, sorted.
+// Unreached returns the IDs of the peers that no path has reached for some time, sorted.
 func (m *Mesh) Unreached() []string { return m.filter.unreached() }
 
 // NAT returns the kind of NAT that this node is behind, judging by the addresses at which its peers see it.

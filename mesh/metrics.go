@@ -20,7 +20,7 @@ func registerMetrics(m *Mesh, r prometheus.Registerer) {
 	counter("meshswarm_mesh_unreachable_packets", "Packets dropped because their peer has no session.",
 		&m.filter.dropped)
 	counter("meshswarm_mesh_relayed_packets", "Datagrams sent to peers through a manager's relay.", &m.pathNet.relayed)
-	counter("meshswarm_mesh_way_changes", "Changes of the way to a peer.", &m.pathNet.changes)
+	counter("meshswarm_mesh_way_changes", "Changes of the path to a peer.", &m.pathNet.changes)
 	peers := func(name, help string, relayed bool) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() (n float64) {
 			for _, p := range m.Peers() {

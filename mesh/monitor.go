@@ -19,11 +19,11 @@ func (m *Mesh) monitor(ctx context.Context) error {
 	nextTick := func(period time.Duration) <-chan time.Time { return time.After(period - time.Since(began)%period) }
 	second := time.NewTicker(time.Second)
 	defer second.Stop()
-	var ways, sessions <-chan time.Time
+	var pathTick, sessions <-chan time.Time
 	for {
 		// While a timer runs, further signals for it do not wake this goroutine.
 		stirred, wanted := m.pathNet.stirred, m.filter.wanted
-		if ways != nil {
+		if pathTick != nil {
 			stirred = nil
 		}
 		if sessions != nil {
@@ -35,9 +35,9 @@ func (m *Mesh) monitor(ctx context.Context) error {
 		case next := <-m.nextKeyUsed:
 			m.switchToNextKey(next)
 		case <-stirred:
-			ways = nextTick(pathInterval)
-		case <-ways:
-			ways = nil
+			pathTick = nextTick(pathInterval)
+		case <-pathTick:
+			pathTick = nil
 			m.tickPaths()
 		case <-wanted:
 			sessions = nextTick(monitorInterval)
@@ -62,7 +62,7 @@ func (m *Mesh) updatePeers() []PeerStatus {
 	return status
 }
 
-// tickPaths checks the ways to all peers. If a search has needed this node's addresses and they are stale, it asks up
+// tickPaths checks the paths to all peers. If a search has needed this node's addresses and they are stale, it asks up
 // to three directly reached peers at which address they see this node.
 func (m *Mesh) tickPaths() {
 	m.mu.Lock()

@@ -25,7 +25,7 @@ type NAT byte
 const (
 	NATUnknown NAT = iota // no peer has been reached by UDP
 	NATNone
-	NATCone      // one outside port for all peers: two such nodes find a direct way
+	NATCone      // one outside port for all peers: two such nodes find a direct path
 	NATSymmetric // another port for each peer: only peers with an open port are reached directly
 	NATSome      // cone or symmetric; a second peer would show which
 )

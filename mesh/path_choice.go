@@ -8,20 +8,20 @@ import (
 )
 
 const (
-	// patience is how long the active way may leave pings unanswered, beyond two round trips, while another way
-	// answers. It is short enough for the second retransmission of a TCP connection to take the new way. longPatience
-	// applies while the peer is still heard on the active way, or the way's relay still delivers anything, because the
-	// pings may then have been lost in a full queue.
+	// patience is how long the active path may leave pings unanswered, beyond two round trips, while another path
+	// answers. It is short enough for the second retransmission of a TCP connection to take the new path. longPatience
+	// applies while the peer is still heard on the active path, or the path's relay still delivers anything, because
+	// the pings may then have been lost in a full queue.
 	patience, longPatience = 250 * time.Millisecond, 1500 * time.Millisecond
-	// Within a rank, a way replaces the active way if its round trip is below nearer percent of the active way's, and
-	// at least minGain shorter. The active way must have answered minAnswers pings first.
+	// Within a rank, a path replaces the active path if its round trip is below nearer percent of the active path's,
+	// and at least minGain shorter. The active path must have answered minAnswers pings first.
 	nearer, minGain, minAnswers = 70, time.Millisecond, 3
-	// A direct way is left if it loses more than one datagram in maxLoss, in badSamples samples in a row. A sample has
+	// A direct path is left if it loses more than one datagram in maxLoss, in badSamples samples in a row. A sample has
 	// at least minSample datagrams. Above maxRate a second, the losses may be this machine's or the peer's own.
 	maxLoss, badSamples = 20, 3
 	minSample, maxRate  = 50, 5000
-	// A way that was left is avoided for endPenalty if it stopped working, and for lossPenalty if it lost too much. The
-	// penalty doubles with each further failure, up to lastPenalty, and is reset once the way has worked for
+	// A path that was left is avoided for endPenalty if it stopped working, and for lossPenalty if it lost too much.
+	// The penalty doubles with each further failure, up to lastPenalty, and is reset once the path has worked for
 	// provenAfter.
 	endPenalty, lossPenalty, lastPenalty = time.Second, 10 * time.Second, 10 * time.Minute
 	provenAfter                          = 5 * time.Minute
@@ -29,56 +29,56 @@ const (
 	keepalive = 25 * time.Second
 )
 
-// sample holds the counters from which the loss on the active way is computed. paths.mu guards it.
+// sample holds the counters from which the loss on the active path is computed. paths.mu guards it.
 type sample struct {
 	began             time.Time // zero: at the next answer
 	departed, arrived uint64    // at the beginning
 	bad               int       // samples in a row
 }
 
-// answered handles the answer to a ping, which proves that its way works in both directions. It switches to that way if
-// the active way has ended or is worse. The caller holds mu, here and in the functions below.
+// answered handles the answer to a ping, which proves that its path works in both directions. It switches to that path
+// if the active path has ended or is worse. The caller holds mu, here and in the functions below.
 func (p *paths) answered(m pong, now time.Time) {
 	rtt := time.Duration(p.net.clock(now) - m.sentAt)
 	if rtt < 0 || rtt > maxRTT {
 		return
 	}
 	p.nat = m.nat
-	if m.way == measuring {
+	if m.path == measuring {
 		p.measured(m, rtt)
 		return
 	}
-	i := slices.IndexFunc(p.ways, func(w *way) bool { return w.id == m.way })
+	i := slices.IndexFunc(p.known, func(pa *path) bool { return pa.id == m.path })
 	if i < 0 {
 		return
 	}
-	w, active := p.ways[i], p.active.Load()
-	w.record(rtt, now)
-	if routable(m.seen) && !w.relayed() {
-		w.translated = p.net.own.seen(m.seen, addrOf(w.to))
+	pa, active := p.known[i], p.active.Load()
+	pa.record(rtt, now)
+	if routable(m.seen) && !pa.relayed() {
+		pa.translated = p.net.own.seen(m.seen, addrOf(pa.to))
 	}
 	switch {
-	case w == active:
+	case pa == active:
 		p.doubt = time.Time{}
-		p.keepAlive(!w.relayed() && (w.translated || w.penalty > 0))
-		p.judge(w, m, now)
+		p.keepAlive(!pa.relayed() && (pa.translated || pa.penalty > 0))
+		p.judge(pa, m, now)
 	case p.ended(active, now.Add(-rtt), now):
 		active.penalize(endPenalty, now)
-		p.move(w, now)
-	case !w.better(active, now):
-	case !w.relayed() && !m.large:
-		p.askLarge(w, now)
+		p.move(pa, now)
+	case !pa.better(active, now):
+	case !pa.relayed() && !m.large:
+		p.askLarge(pa, now)
 	case active.rank(now) == rankAvoided:
-		p.move(w, now)
+		p.move(pa, now)
 	default:
-		p.use(w, now)
+		p.use(pa, now)
 	}
 }
 
-// ended reports whether the active way has stopped working, given that another way has answered a ping sent at asked.
-// The first such answer proves nothing: the peer or this node may only have been busy, with the active way's answer
+// ended reports whether the active path has stopped working, given that another path has answered a ping sent at asked.
+// The first such answer proves nothing: the peer or this node may only have been busy, with the active path's answer
 // next in line.
-func (p *paths) ended(active *way, asked, now time.Time) bool {
+func (p *paths) ended(active *path, asked, now time.Time) bool {
 	r, isRelay := active.to.(relayed)
 	if isRelay && !r.link.Reaches(r.node) {
 		return true
@@ -96,18 +96,18 @@ func (p *paths) ended(active *way, asked, now time.Time) bool {
 	return asked.Sub(p.doubt) >= limit+2*active.delay && asked.Sub(p.otherAt) >= pathInterval/2
 }
 
-// hearing reports whether the peer was heard on the active way a moment ago.
+// hearing reports whether the peer was heard on the active path a moment ago.
 func (p *paths) hearing(now time.Time) bool { return p.heard.Load() || now.Sub(p.heardAt) < patience }
 
-// move switches from a way that is avoided to another way, and tells the peer to do the same.
-func (p *paths) move(to *way, now time.Time) {
+// move switches from a path that is avoided to another path, and tells the peer to do the same.
+func (p *paths) move(to *path, now time.Time) {
 	left := p.active.Load()
 	p.use(to, now)
 	p.control(moved{avoid: left.avoidUntil.Sub(now)}.encode(), to.to)
 }
 
-// follow switches to the way that the peer has moved to, unless this node has only just switched itself.
-func (p *paths) follow(to *way, m moved, now time.Time) {
+// follow switches to the path that the peer has moved to, unless this node has only just switched itself.
+func (p *paths) follow(to *path, m moved, now time.Time) {
 	if left := p.active.Load(); left != to && now.Sub(left.usedSince) > patience {
 		left.penalty = max(left.penalty, m.avoid)
 		left.avoidUntil = now.Add(m.avoid)
@@ -115,23 +115,23 @@ func (p *paths) follow(to *way, m moved, now time.Time) {
 	}
 }
 
-// use makes a way the active one.
-func (p *paths) use(w *way, now time.Time) {
-	old := p.active.Swap(w)
-	if old != nil && old != w {
+// use makes a path the active one.
+func (p *paths) use(pa *path, now time.Time) {
+	old := p.active.Swap(pa)
+	if old != nil && old != pa {
 		p.net.changes.Add(1)
-		p.net.log.Debug("another way to a peer", "peer", p.node, "addr", w.to.DstToString(), "dur", w.rtt)
+		p.net.log.Debug("another path to a peer", "peer", p.node, "addr", pa.to.DstToString(), "dur", pa.rtt)
 	}
-	w.usedSince, p.heardAt = now, now
+	pa.usedSince, p.heardAt = now, now
 	p.sample = sample{}
 	p.doubt, p.checked = time.Time{}, time.Time{}
-	if old == nil || old.relayed() != w.relayed() {
+	if old == nil || old.relayed() != pa.relayed() {
 		p.next, p.pause = time.Time{}, 0
 	}
 	p.net.raise(&p.restless)
 }
 
-// keepAlive turns keepalives on or off. A direct way needs them if this node is behind a NAT, or if the way has ended
+// keepAlive turns keepalives on or off. A direct path needs them if this node is behind a NAT, or if the path has ended
 // before: a firewall may forget it. They also make WireGuard keep trying to reach a peer without a session.
 func (p *paths) keepAlive(on bool) {
 	p.stable.Store(!on)
@@ -148,10 +148,10 @@ func (p *paths) keepalive() time.Duration {
 	return keepalive
 }
 
-// judge measures the loss on the active way w, if it is direct. After badSamples bad samples in a row, it penalizes the
-// way and starts a search for another.
-func (p *paths) judge(w *way, m pong, now time.Time) {
-	if w.rank(now) != rankDirect {
+// judge measures the loss on the active path pa, if it is direct. After badSamples bad samples in a row, it penalizes
+// the path and starts a search for another.
+func (p *paths) judge(pa *path, m pong, now time.Time) {
+	if pa.rank(now) != rankDirect {
 		return
 	}
 	last := p.sample
@@ -175,16 +175,16 @@ func (p *paths) judge(w *way, m pong, now time.Time) {
 	if p.sample.bad < badSamples {
 		return
 	}
-	w.penalize(lossPenalty, now)
+	pa.penalize(lossPenalty, now)
 	p.sample = sample{}
 	p.next, p.pause = now, 0
 	p.net.raise(&p.restless)
-	p.net.log.Info("the direct way to a node loses too much: it is avoided for some time",
-		"peer", p.node, "addr", w.to.DstToString(), "sent", departed, "arrived", arrived, "dur", w.penalty)
+	p.net.log.Info("the direct path to a node loses too much: it is avoided for some time",
+		"peer", p.node, "addr", pa.to.DstToString(), "sent", departed, "arrived", arrived, "dur", pa.penalty)
 }
 
 const (
-	// measuring is the reserved way ID that marks the pings of a measurement.
+	// measuring is the reserved path ID that marks the pings of a measurement.
 	measuring = 0
 	// A measurement has measurePings small pings, one every measurePause. Then it waits measureWait for answers.
 	measurePings = 50
@@ -195,7 +195,7 @@ const (
 // measureSizes are the sizes of packets that a measurement tries below the full one.
 var measureSizes = []int{1392, 1360, 1312, 1280, 1200, 1024, 512}
 
-// Measurement is the quality of the way to a peer.
+// Measurement is the quality of the path to a peer.
 type Measurement struct {
 	// Sent and Answered count small pings.
 	Sent, Answered int
@@ -211,8 +211,8 @@ type measurement struct {
 	mtu   int
 }
 
-// Measure pings a peer on the active way, for at most one and a half seconds. The result is zero if there is no
-// session, or the peer runs a version that answers no pings.
+// Measure pings a peer on the active path, for at most one and a half seconds. The result is zero if there is no
+// session, or the peer has not answered a ping yet.
 func (m *Mesh) Measure(ctx context.Context, key PublicKey) Measurement {
 	m.mu.Lock()
 	p := m.paths[key]
@@ -232,7 +232,7 @@ func (m *Mesh) Measure(ctx context.Context, key PublicKey) Measurement {
 	p.measurements[id] = got
 	defer delete(p.measurements, id)
 	send := func(size int) bool { // the sent field carries the ID and the size, and is echoed
-		message := ping{way: measuring, sentAt: p.net.clock(time.Now()), sent: uint64(id)<<32 | uint64(size)}
+		message := ping{path: measuring, sentAt: p.net.clock(time.Now()), sent: uint64(id)<<32 | uint64(size)}
 		return p.control(message.encode(size), p.active.Load().to)
 	}
 	full := p.net.size(addrOf(p.active.Load().to))

@@ -60,15 +60,15 @@ func (p *pair) talk(d time.Duration) (silence time.Duration) {
 	}
 }
 
-// want talks for some time, with at most some silence. Then both nodes must use one of the ways: "" or a relay.
-func (p *pair) want(what string, d, silence time.Duration, ways ...string) {
+// want talks for some time, with at most some silence. Then both nodes must use one of relays, where "" is direct.
+func (p *pair) want(what string, d, silence time.Duration, relays ...string) {
 	p.Helper()
 	if got := p.talk(d); got > silence {
 		p.Errorf("%s: no answer for %v, want at most %v", what, got, silence)
 	}
 	for i, n := range p.n {
-		if got := p.status(i).Relay; !slices.Contains(ways, got) {
-			p.Fatalf("%s: node %d uses %q, want one of %q\n%s", what, i, got, ways, n.log)
+		if got := p.status(i).Relay; !slices.Contains(relays, got) {
+			p.Fatalf("%s: node %d uses %q, want one of %q\n%s", what, i, got, relays, n.log)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestFailover(t *testing.T) {
 			p.want("the leader is all there is", 2*time.Second, brief, "one")
 		})
 	}
-	scenario(t, "no way at all", func(p *pair) {
+	scenario(t, "no path at all", func(p *pair) {
 		meet(p.T, p.n)
 		p.want("at first", 2*time.Second, brief, "")
 		p.udp(false, false)
@@ -153,7 +153,7 @@ func TestFailover(t *testing.T) {
 		before := p.changes()
 		p.talk(4 * time.Second)
 		if p.n[0].Reachable(p.n[1].addr) || p.changes() != before {
-			p.Error("the peer counts as reachable, or the way was left for one that does not answer either")
+			p.Error("the peer counts as reachable, or the path was left for one that does not answer either")
 		}
 		p.idle(12 * time.Second)
 		if !slices.Equal(p.n[0].Unreached(), []string{"node1"}) {
@@ -168,24 +168,24 @@ func TestFailover(t *testing.T) {
 }
 
 func TestNATs(t *testing.T) {
-	for kind, ways := range map[NAT][]string{NATCone: {""}, NATSymmetric: {"one", "two"}} {
+	for kind, relays := range map[NAT][]string{NATCone: {""}, NATSymmetric: {"one", "two"}} {
 		nats := twoNATs(kind == NATSymmetric)
 		scenario(t, kind.String(), func(p *pair) {
 			p.network.Faults(meshtest.Faults{Drop: 0.005, Reorder: 0.1, Duplicate: 0.05, Seed: 1})
 			p.meetWatched()
-			p.want("at first", 20*time.Second, brief, ways...)
+			p.want("at first", 20*time.Second, brief, relays...)
 			own, its := p.n[0].NAT(), p.status(0).NAT
 			if own != kind || its != kind {
 				p.Errorf("the NATs count as %q and %q", own, its)
 			}
 			nats[0].Forget()
 			nats[1].Forget()
-			p.want("the NATs forget", 20*time.Second, brief, ways...)
+			p.want("the NATs forget", 20*time.Second, brief, relays...)
 		}, nats...)
 	}
 }
 
-func TestWayQuality(t *testing.T) {
+func TestPathQuality(t *testing.T) {
 	scenario(t, "much loss", func(p *pair) {
 		meet(p.T, p.n)
 		p.want("at first", 2*time.Second, brief, "")
@@ -195,7 +195,7 @@ func TestWayQuality(t *testing.T) {
 		first := p.changes() - before
 		p.talk(3 * time.Minute)
 		if second := p.changes() - before - first; first < 3 || first > 15 || second > 3 {
-			p.Errorf("the way has changed %d times, and then %d times: want less and less often", first, second)
+			p.Errorf("the path has changed %d times, and then %d times: want less and less often", first, second)
 		}
 		p.network.Faults(meshtest.Faults{})
 		p.idle(lastPenalty)
@@ -209,7 +209,7 @@ func TestWayQuality(t *testing.T) {
 		before := p.changes()
 		p.want("with loss", time.Minute, brief, "")
 		if p.changes() != before {
-			p.Errorf("the way has changed %d times", p.changes()-before)
+			p.Errorf("the path has changed %d times", p.changes()-before)
 		}
 	})
 	scenario(t, "only small datagrams", func(p *pair) {

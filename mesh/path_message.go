@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// Nodes find the ways to each other with messages inside their WireGuard session, so that only the peer can have sent
-// them. The first byte is 0, which is not an IP version, and the second is the kind. Older versions drop them.
+// Nodes find the paths to each other with messages inside their WireGuard session, so that only the peer can have sent
+// them. The first byte is 0, which is not an IP version, and the second is the kind.
 const (
 	kindPing       = 1 // "did this arrive?"
-	kindPong       = 2 // the answer, on the way that the ping came
+	kindPong       = 2 // the answer, on the path on which the ping came
 	kindCandidates = 3 // addresses at which the sender may be reached
-	kindMoved      = 4 // the sender has left its way for the one that this message takes
+	kindMoved      = 4 // the sender has left its path for the one that this message takes
 )
 
 const (
@@ -21,9 +21,9 @@ const (
 	addrSize      = 1 + 16 + 2 // family, address, port
 )
 
-// ping asks whether a way works. The answer repeats it.
+// ping asks whether a path works. The answer repeats it.
 type ping struct {
-	way    uint16
+	path   uint16
 	sentAt int64 // on the sender's clock, in nanoseconds
 	// sent is how many datagrams the sender has sent to the receiver so far.
 	sent uint64
@@ -36,7 +36,7 @@ const pingSize = 2 + 2 + 8 + 8 + 1
 // encode returns the message, padded with zeros to at least size bytes.
 func (p ping) encode(size int) []byte {
 	b := append(make([]byte, 0, max(size, pingSize)), 0, kindPing)
-	b = binary.BigEndian.AppendUint16(b, p.way)
+	b = binary.BigEndian.AppendUint16(b, p.path)
 	b = binary.BigEndian.AppendUint64(b, uint64(p.sentAt))
 	b = binary.BigEndian.AppendUint64(b, p.sent)
 	large := byte(0)
@@ -51,7 +51,7 @@ func decodePing(b []byte) (p ping, ok bool) {
 		return p, false
 	}
 	return ping{
-		way:    binary.BigEndian.Uint16(b[2:]),
+		path:   binary.BigEndian.Uint16(b[2:]),
 		sentAt: int64(binary.BigEndian.Uint64(b[4:])),
 		sent:   binary.BigEndian.Uint64(b[12:]),
 		large:  b[20] == 1,
@@ -89,7 +89,7 @@ func decodePong(b []byte) (p pong, ok bool) {
 	return p, true
 }
 
-// moved says that the sender has left a way that has failed.
+// moved says that the sender has left a path that has failed.
 type moved struct {
 	avoid time.Duration // for how long; in milliseconds on the wire
 }

@@ -27,12 +27,12 @@ func (m *Mesh) MTU(a netip.Addr) int {
 	if err != nil || !to.IsValid() {
 		return 0
 	}
-	path, err := pathMTU(m.cfg.Listen.Addr(), to)
+	outer, err := pathMTU(m.cfg.Listen.Addr(), to)
 	if err != nil {
 		m.cfg.Logger.Debug("get the path MTU", "addr", to, "err", err)
 		return 0
 	}
-	mtu := innerMTU(path, to.Addr().Is4(), usual)
+	mtu := innerMTU(outer, to.Addr().Is4(), usual)
 	if dev := m.live.Load(); dev != nil && mtu > usual {
 		dev.EnlargeBuffers(mtu)
 	}
@@ -48,18 +48,18 @@ func (m *Mesh) packetSize(to netip.AddrPort) int {
 	if !to.IsValid() { // a relay
 		return usual
 	}
-	path, err := pathMTU(m.cfg.Listen.Addr(), to)
+	outer, err := pathMTU(m.cfg.Listen.Addr(), to)
 	if err != nil {
 		return usual
 	}
-	return min(usual, innerMTU(path, to.Addr().Is4(), usual))
+	return min(usual, innerMTU(outer, to.Addr().Is4(), usual))
 }
 
 // innerMTU returns how large a packet in a datagram may be that fits a path. usual is the Device's MTU.
-func innerMTU(path int, v4 bool, usual int) int {
-	mtu := min(path, maxUDP) - overhead6
+func innerMTU(outer int, v4 bool, usual int) int {
+	mtu := min(outer, maxUDP) - overhead6
 	if v4 {
-		mtu = min(path, maxUDP) - overhead4
+		mtu = min(outer, maxUDP) - overhead4
 	}
 	if mtu < usual {
 		return mtu &^ (padding - 1)

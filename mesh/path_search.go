@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// A node that uses a relay looks for a better way after firstSearch, and then after twice as long each time, up to
-	// lastSearch. On a direct way it looks for a nearer one every directSearch. It does neither while the way is idle.
+	// A node that uses a relay looks for a better path after firstSearch, and then after twice as long each time, up to
+	// lastSearch. On a direct path it looks for a nearer one every directSearch. It does neither on an idle path.
 	firstSearch, lastSearch = time.Second, 30 * time.Second
 	directSearch            = 5 * time.Minute
 	// searchRounds is how many times both sides ping each other's addresses in a search, with pauses that double.
@@ -18,29 +18,29 @@ const (
 	searchRounds = 4
 	// meetInterval is the shortest time between two searches that a peer can trigger on this node.
 	meetInterval = 800 * time.Millisecond
-	// checkInterval is how often the active way is checked while datagrams go both ways, and idleCheck how often at
+	// checkInterval is how often the active path is checked while datagrams go both ways, and idleCheck how often at
 	// most when there are only handshakes and keepalives.
 	checkInterval, idleCheck = time.Second, time.Minute
-	// lostAfter is how long no way may answer until the peer counts as silent. Then it is asked less often.
+	// lostAfter is how long no path may answer until the peer counts as silent. Then it is asked less often.
 	lostAfter = 2 * time.Second
 	// flood is the number of datagrams per tick above which the peer's pings may be dropped by this machine's own
 	// socket.
 	flood = 100
 )
 
-// search is the state of the pings to one peer: those that check the active way, and those that look for a better way.
-// paths.mu guards it.
+// search is the state of the pings to one peer: those that check the active path, and those that look for a better
+// path. paths.mu guards it.
 type search struct {
-	answersPings bool // the peer is known to answer pings; older versions do not
+	answersPings bool // the peer has answered since it was new, or came back
 	// restless: the next tick has something to do, even without datagrams.
 	restless   atomic.Bool
 	sentBefore bool   // in the tick before the last
 	heardCount uint64 // at the last tick
 
-	checked    time.Time     // the last ping on the active way
+	checked    time.Time     // the last ping on the active path
 	checkPause time.Duration // between pings to a peer that has never answered
-	doubt      time.Time     // the first unanswered ping on the active way; zero: none
-	otherAt    time.Time     // the first answer on another way since then
+	doubt      time.Time     // the first unanswered ping on the active path; zero: none
+	otherAt    time.Time     // the first answer on another path since then
 
 	next      time.Time // when the next search begins
 	pause     time.Duration
@@ -49,7 +49,7 @@ type search struct {
 	nextRound time.Time
 }
 
-// tick checks the active way and looks for a better one. It runs every pathInterval while any peer is busy, and costs
+// tick checks the active path and looks for a better one. It runs every pathInterval while any peer is busy, and costs
 // nothing for an idle peer.
 func (p *paths) tick() {
 	sent, heard := p.sent.Swap(false), p.heard.Swap(false)
@@ -58,17 +58,17 @@ func (p *paths) tick() {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, w := time.Now(), p.active.Load()
-	if w == nil {
+	now, pa := time.Now(), p.active.Load()
+	if pa == nil {
 		return
 	}
 	if heard {
 		p.heardAt, p.aliveAt = now, now
 	}
 	if p.answersPings {
-		p.watch(w, sent, heard, now)
-		p.improve(w, sent, now)
-	} else if now.Sub(p.checked) >= p.checkPause && p.ask(w, now) {
+		p.watch(pa, sent, heard, now)
+		p.improve(pa, sent, now)
+	} else if now.Sub(p.checked) >= p.checkPause && p.ask(pa, now) {
 		p.checked = now
 		p.checkPause = min(max(2*p.checkPause, pathInterval), idleCheck)
 	}
@@ -79,13 +79,13 @@ func (p *paths) tick() {
 	}
 }
 
-// watch checks that the active way works. While that is in doubt, it asks the other ways, too. The caller holds mu, as
-// for the functions below.
-func (p *paths) watch(w *way, sent, heard bool, now time.Time) {
+// watch checks that the active path works. While that is in doubt, it asks the other paths, too. The caller holds mu,
+// as for the functions below.
+func (p *paths) watch(pa *path, sent, heard bool, now time.Time) {
 	arrived := p.arrived.Load() - p.heardCount
 	p.heardCount += arrived
 	if !p.doubt.IsZero() {
-		p.watchInDoubt(w, heard, now)
+		p.watchInDoubt(pa, heard, now)
 		return
 	}
 	sinceCheck := now.Sub(p.checked)
@@ -95,20 +95,20 @@ func (p *paths) watch(w *way, sent, heard bool, now time.Time) {
 	case unanswered || checkDue:
 		p.check(now)
 	case arrived >= flood && !sent:
-		p.ask(w, now) // so that the sender hears of this node
+		p.ask(pa, now) // so that the sender hears of this node
 	}
 }
 
-// watchInDoubt is watch for an active way whose pings have no answer.
-func (p *paths) watchInDoubt(w *way, heard bool, now time.Time) {
+// watchInDoubt is watch for an active path whose pings have no answer.
+func (p *paths) watchInDoubt(pa *path, heard bool, now time.Time) {
 	age := now.Sub(p.doubt)
 	lost := age > lostAfter
-	if lost && heard && p.otherAt.IsZero() { // the peer is back, maybe with an older version
+	if lost && heard && p.otherAt.IsZero() { // the peer is back: begin as with a new one
 		p.answersPings = false
 		p.doubt, p.checkPause = time.Time{}, 0
 		return
 	}
-	if age < 2*w.delay { // the answer may still come
+	if age < 2*pa.delay { // the answer may still come
 		return
 	}
 	checkedRecently := now.Sub(p.checked) < checkInterval
@@ -120,9 +120,9 @@ func (p *paths) watchInDoubt(w *way, heard bool, now time.Time) {
 	p.askOthers(now)
 }
 
-// improve looks for a better way than the active one.
-func (p *paths) improve(w *way, sent bool, now time.Time) {
-	best := w.rank(now) == rankDirect
+// improve looks for a better path than the active one.
+func (p *paths) improve(pa *path, sent bool, now time.Time) {
+	best := pa.rank(now) == rankDirect
 	if !now.Before(p.next) && (sent || !best) {
 		p.pause = min(max(2*p.pause, firstSearch), lastSearch)
 		if best {
@@ -137,7 +137,7 @@ func (p *paths) improve(w *way, sent bool, now time.Time) {
 	}
 }
 
-// round pings the active way and all ways that may be better, and schedules the next round of the search.
+// round pings the active path and all paths that may be better, and schedules the next round of the search.
 func (p *paths) round(now time.Time) {
 	p.nextRound = now.Add(pathInterval<<(searchRounds-p.rounds) - pathInterval/2)
 	p.rounds--
@@ -145,7 +145,7 @@ func (p *paths) round(now time.Time) {
 	p.askBetter(now)
 }
 
-// check sends a ping on the active way, which is in doubt until it answers.
+// check sends a ping on the active path, which is in doubt until it answers.
 func (p *paths) check(now time.Time) {
 	p.checked = now
 	if p.ask(p.active.Load(), now) && p.doubt.IsZero() {
@@ -154,31 +154,31 @@ func (p *paths) check(now time.Time) {
 	p.net.raise(&p.restless)
 }
 
-// ask sends a ping on a way. It returns false if there is no session.
-func (p *paths) ask(w *way, now time.Time) bool {
-	w.askedAt = now
-	return p.control(ping{way: w.id, sentAt: p.net.clock(now), sent: p.departed.Load()}.encode(0), w.to)
+// ask sends a ping on a path. It returns false if there is no session.
+func (p *paths) ask(pa *path, now time.Time) bool {
+	pa.askedAt = now
+	return p.control(ping{path: pa.id, sentAt: p.net.clock(now), sent: p.departed.Load()}.encode(0), pa.to)
 }
 
-// askLarge sends a ping of full size on a direct way.
-func (p *paths) askLarge(w *way, now time.Time) {
-	m := ping{way: w.id, sentAt: p.net.clock(now), sent: p.departed.Load(), large: true}
-	p.control(m.encode(p.net.size(addrOf(w.to))), w.to)
+// askLarge sends a ping of full size on a direct path.
+func (p *paths) askLarge(pa *path, now time.Time) {
+	m := ping{path: pa.id, sentAt: p.net.clock(now), sent: p.departed.Load(), large: true}
+	p.control(m.encode(p.net.size(addrOf(pa.to))), pa.to)
 }
 
-// askOthers sends a ping on all ways but the active one.
+// askOthers sends a ping on all paths but the active one.
 func (p *paths) askOthers(now time.Time) {
-	for _, w := range p.others() {
-		p.ask(w, now)
+	for _, pa := range p.others() {
+		p.ask(pa, now)
 	}
 }
 
-// askBetter sends a ping on every way that may be better than the active one.
+// askBetter sends a ping on every path that may be better than the active one.
 func (p *paths) askBetter(now time.Time) {
 	limit := p.active.Load().rank(now)
-	for _, w := range p.others() {
-		if w.rank(now) <= limit {
-			p.ask(w, now)
+	for _, pa := range p.others() {
+		if pa.rank(now) <= limit {
+			p.ask(pa, now)
 		}
 	}
 }
@@ -203,21 +203,21 @@ func (p *paths) tell(now time.Time) {
 }
 
 // askDirect asks a peer that is reached directly at which address it sees this node. It returns false if there is no
-// direct way.
+// direct path.
 func (p *paths) askDirect() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	w, now := p.active.Load(), time.Now()
-	if w == nil || w.relayed() {
+	pa, now := p.active.Load(), time.Now()
+	if pa == nil || pa.relayed() {
 		return false
 	}
 	if !p.answersPings || p.silent(now) {
 		return false
 	}
-	return p.ask(w, now)
+	return p.ask(pa, now)
 }
 
-// silent reports whether the peer answers on no way.
+// silent reports whether the peer answers on no path.
 func (p *paths) silent(now time.Time) bool {
 	return !p.doubt.IsZero() && now.Sub(p.doubt) > lostAfter && now.Sub(p.aliveAt) > lostAfter
 }
@@ -234,9 +234,9 @@ func (p *paths) Control(message []byte, from conn.Endpoint) {
 		p.answersPings, p.checked = true, time.Time{}
 		p.net.raise(&p.restless)
 	}
-	w := p.wayOf(from)
+	pa := p.pathOf(from)
 	p.aliveAt = now
-	if w == active {
+	if pa == active {
 		p.heardAt = now
 	}
 	switch message[1] {
@@ -244,7 +244,7 @@ func (p *paths) Control(message []byte, from conn.Endpoint) {
 		if m, ok := decodePing(message); ok {
 			answer := pong{ping: m, received: p.arrived.Load(), seen: addrOf(from), nat: p.net.own.nat()}
 			p.control(answer.encode(), from)
-			p.consider(w, now)
+			p.consider(pa, now)
 		}
 	case kindPong:
 		if m, ok := decodePong(message); ok {
@@ -254,19 +254,19 @@ func (p *paths) Control(message []byte, from conn.Endpoint) {
 		p.meet(decodeCandidates(message), now)
 	case kindMoved:
 		if m, ok := decodeMoved(message); ok {
-			p.follow(w, m, now)
+			p.follow(pa, m, now)
 		}
 	}
 }
 
-// consider pings a way on which the peer was heard, if it ranks above the active way.
-func (p *paths) consider(w *way, now time.Time) {
-	if w.rank(now) < p.active.Load().rank(now) && now.Sub(w.askedAt) > checkInterval {
-		p.ask(w, now)
+// consider pings a path on which the peer was heard, if it ranks above the active path.
+func (p *paths) consider(pa *path, now time.Time) {
+	if pa.rank(now) < p.active.Load().rank(now) && now.Sub(pa.askedAt) > checkInterval {
+		p.ask(pa, now)
 	}
 }
 
-// meet adds the addresses that a peer has sent as ways, and starts a search, so that both sides ping at the same time.
+// meet adds the addresses that a peer has sent as paths, and starts a search, so that both sides ping at the same time.
 func (p *paths) meet(addrs candidates, now time.Time) {
 	if now.Sub(p.met) < meetInterval {
 		return

@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	// pathInterval is how often the ways to peers are checked while they are in use.
+	// pathInterval is how often the paths to peers are checked while they are in use.
 	pathInterval = 100 * time.Millisecond
 	// maxRTT is the longest round trip that is believed.
 	maxRTT = 10 * time.Second
-	// distanceAnswers is how many answered pings give a good estimate of a way's round trip.
+	// distanceAnswers is how many answered pings give a good estimate of a path's round trip.
 	distanceAnswers = 8
 )
 
@@ -35,7 +35,7 @@ type pathNet struct {
 	own    *ownAddrs
 	began  time.Time
 	sent   *atomic.Uint64 // datagrams
-	// relayed counts the sent datagrams that went to a relay, and changes counts how often a peer's way has changed.
+	// relayed counts the sent datagrams that went to a relay, and changes counts how often a peer's path has changed.
 	relayed, changes atomic.Uint64
 	// searched is set when a search has needed this node's addresses, so that Mesh.tickPaths refreshes them.
 	searched atomic.Bool
@@ -64,32 +64,32 @@ func (n *pathNet) links() []*relay.Link {
 	return n.relays.Links()
 }
 
-// paths are the ways to one peer: UDP addresses and relays. They carry its datagrams on the best one.
+// paths are the UDP addresses and relays that lead to one peer. They carry its datagrams on the best one.
 //
-// The handshake finds the first way: an initiation to a peer that is new or does not respond goes everywhere at once,
-// and the session begins on the way whose copy arrived first. From then on the two nodes ping each other
-// (path_search.go), and leave a way only for another that answers (path_choice.go). If the peer's version answers no
-// pings, datagrams go to where it was last heard, which is WireGuard's rule.
+// The handshake finds the first path: an initiation to a peer that is new or does not respond goes everywhere at once,
+// and the session begins on the path whose copy arrived first. From then on the two nodes ping each other
+// (path_search.go), and leave a path only for another that answers (path_choice.go). Until the peer answers pings,
+// datagrams go to where it was last heard, which is WireGuard's rule.
 type paths struct {
 	net  *pathNet
 	node string // the peer's ID; empty: no relay reaches it
 	peer atomic.Pointer[device.Peer]
 
-	active atomic.Pointer[way]           // where datagrams go; nil: nowhere yet
+	active atomic.Pointer[path]          // where datagrams go; nil: nowhere yet
 	last   atomic.Pointer[conn.Endpoint] // where the last datagram came from
-	// Whether datagrams were sent, and whether any arrived on the active way, since the last tick.
+	// Whether datagrams were sent, and whether any arrived on the active path, since the last tick.
 	sent, heard atomic.Bool
 	// The total numbers of datagrams sent and received, without control messages such as pings.
 	departed, arrived atomic.Uint64
 	addressed         atomic.Bool // the peer has allowed IPs; otherwise it gets no packets
-	stable            atomic.Bool // the active way needs no keepalives
+	stable            atomic.Bool // the active path needs no keepalives
 
 	mu           sync.Mutex
 	configured   netip.AddrPort // where the peer is configured to listen
-	ways         []*way
-	lastWay      uint16
-	heardAt      time.Time // on the active way; zero: an initiation has to go everywhere
-	aliveAt      time.Time // on any way
+	known        []*path
+	lastID       uint16
+	heardAt      time.Time // on the active path; zero: an initiation has to go everywhere
+	aliveAt      time.Time // on any path
 	response     uint32    // the index in the last response to an initiation
 	nat          NAT       // the peer's
 	sample       sample
@@ -99,7 +99,7 @@ type paths struct {
 
 var _ device.Route = (*paths)(nil)
 
-var errNoWay = errors.New("no path to the peer is known")
+var errNoPath = errors.New("no path to the peer is known")
 
 // configure sets where the peer is configured to listen.
 func (p *paths) configure(a netip.AddrPort) error {
@@ -109,16 +109,16 @@ func (p *paths) configure(a netip.AddrPort) error {
 	if !a.IsValid() {
 		return nil
 	}
-	w, err := p.direct(a)
+	pa, err := p.direct(a)
 	switch {
 	case err != nil:
 		return err
 	case p.active.Load() == nil, !p.answersPings:
-		p.use(w, time.Now())
+		p.use(pa, time.Now())
 		p.heardAt = time.Time{}
 	default: // the peer has moved, or was found at a better address before
 		p.check(time.Now())
-		p.ask(w, time.Now())
+		p.ask(pa, time.Now())
 	}
 	return nil
 }
@@ -131,33 +131,33 @@ func (p *paths) Send(datagrams [][]byte) error {
 	if count == 1 {
 		switch first := datagrams[0]; first[0] {
 		case wg.MessageInitiationType:
-			return p.sendAll(datagrams, p.initiationWays())
+			return p.sendAll(datagrams, p.initiationEndpoints())
 		case wg.MessageResponseType:
-			return p.sendAll(datagrams, p.responseWays(binary.LittleEndian.Uint32(first[4:])))
+			return p.sendAll(datagrams, p.responseEndpoints(binary.LittleEndian.Uint32(first[4:])))
 		default:
 			keepalive = len(first) == wg.MessageKeepaliveSize
 		}
 	}
-	w := p.active.Load()
-	if w == nil {
-		return errNoWay
+	pa := p.active.Load()
+	if pa == nil {
+		return errNoPath
 	}
 	if !keepalive {
 		p.net.raise(&p.sent)
 	}
 	p.departed.Add(count)
-	err := p.net.bind.Send(datagrams, w.to)
-	if w.relayed() {
+	err := p.net.bind.Send(datagrams, pa.to)
+	if pa.relayed() {
 		p.net.relayed.Add(count)
 		if errors.Is(err, net.ErrClosed) {
-			return p.net.bind.Send(datagrams, p.replaceRelay(w).to)
+			return p.net.bind.Send(datagrams, p.replaceRelay(pa).to)
 		}
 	}
 	return err
 }
 
-// replaceRelay switches from a relay whose connection has ended to another relay, if any, and returns the active way.
-func (p *paths) replaceRelay(closed *way) *way {
+// replaceRelay switches from a relay whose connection has ended to another relay, if any, and returns the active path.
+func (p *paths) replaceRelay(closed *path) *path {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if others := p.relays(); p.active.Load() == closed && len(others) > 0 {
@@ -168,59 +168,59 @@ func (p *paths) replaceRelay(closed *way) *way {
 
 // sendAll sends datagrams to several endpoints. It returns an error only if all of them fail.
 func (p *paths) sendAll(datagrams [][]byte, to []conn.Endpoint) error {
-	err := errNoWay
+	err := errNoPath
 	for _, ep := range to {
-		if e := p.net.bind.Send(datagrams, ep); e == nil || errors.Is(err, errNoWay) {
+		if e := p.net.bind.Send(datagrams, ep); e == nil || errors.Is(err, errNoPath) {
 			err = e
 		}
 	}
 	return err
 }
 
-// initiationWays returns the endpoints for an initiation: the active way, and unless that is known to work, also the
-// relays, the configured address and all ways that have ever answered.
-func (p *paths) initiationWays() (to []conn.Endpoint) {
+// initiationEndpoints returns the endpoints for an initiation: the active path, and unless that is known to work, also
+// the relays, the configured address and all paths that have ever answered.
+func (p *paths) initiationEndpoints() (to []conn.Endpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if active := p.active.Load(); active != nil {
 		to = append(to, active.to)
 	}
 	if p.heardAt.IsZero() {
-		for _, w := range p.others() {
-			if w.relayed() || w.answers > 0 || addrOf(w.to) == p.configured {
-				to = append(to, w.to)
+		for _, pa := range p.others() {
+			if pa.relayed() || pa.answers > 0 || addrOf(pa.to) == p.configured {
+				to = append(to, pa.to)
 			}
 		}
 	}
 	return to
 }
 
-// responseWays returns the endpoints for the handshake response with an index. It goes to where the last datagram came
-// from. A repeated response also goes through the relays, because UDP may pass in one direction only.
-func (p *paths) responseWays(index uint32) (to []conn.Endpoint) {
+// responseEndpoints returns the endpoints for the handshake response with an index. It goes to where the last datagram
+// came from. A repeated response also goes through the relays, because UDP may pass in one direction only.
+func (p *paths) responseEndpoints(index uint32) (to []conn.Endpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if last := p.last.Load(); last != nil {
 		to = append(to, *last)
 	}
 	if index == p.response {
-		for _, w := range p.relays() {
-			to = append(to, w.to)
+		for _, pa := range p.relays() {
+			to = append(to, pa.to)
 		}
 	}
 	p.response = index
 	return to
 }
 
-// Unanswered implements device.Route: the way may have ended, so the next initiation goes everywhere. The kernel
+// Unanswered implements device.Route: the path may have ended, so the next initiation goes everywhere. The kernel
 // chooses the address to send from, because the last one may not get through.
 func (p *paths) Unanswered() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.heardAt = time.Time{}
 	p.keepAlive(true)
-	if w := p.active.Load(); w != nil {
-		w.to.ClearSrc()
+	if pa := p.active.Load(); pa != nil {
+		pa.to.ClearSrc()
 	}
 }
 
@@ -231,82 +231,82 @@ func (p *paths) Heard(from conn.Endpoint, datagrams int) {
 		latest := from // so that only a change allocates memory
 		p.last.Store(&latest)
 	}
-	if w := p.active.Load(); w != nil && leadsTo(w.to, from) {
+	if pa := p.active.Load(); pa != nil && leadsTo(pa.to, from) {
 		p.net.raise(&p.heard)
 		return
 	}
 	p.heardElsewhere(from)
 }
 
-// heardElsewhere handles a packet or a handshake on another way than the active one: the peer uses that way.
+// heardElsewhere handles a packet or a handshake on another path than the active one: the peer uses that path.
 func (p *paths) heardElsewhere(from conn.Endpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	w := p.find(from)
+	pa := p.find(from)
 	active := p.active.Load()
 	p.aliveAt = now
-	if w.relayed() {
+	if pa.relayed() {
 		p.answersPings = true
 	}
 	switch {
-	case w == active:
+	case pa == active:
 		p.net.raise(&p.heard)
-	case p.shouldFollow(active, w, now):
-		p.use(w, now)
+	case p.shouldFollow(active, pa, now):
+		p.use(pa, now)
 	default:
-		p.consider(w, now)
+		p.consider(pa, now)
 		if now.Sub(p.checked) > checkInterval {
 			p.check(now)
 		}
 	}
 }
 
-// shouldFollow reports whether the active way is left, without a ping, for another on which the peer was heard. The
+// shouldFollow reports whether the active path is left, without a ping, for another on which the peer was heard. The
 // caller holds mu.
-func (p *paths) shouldFollow(active, other *way, now time.Time) bool {
+func (p *paths) shouldFollow(active, other *path, now time.Time) bool {
 	if active == nil || !p.answersPings {
 		return true
 	}
-	if p.heardAt.IsZero() && !p.heard.Load() { // the active way is not known to work
+	if p.heardAt.IsZero() && !p.heard.Load() { // the active path is not known to work
 		return true
 	}
 	return !p.hearing(now) && other.rank(now) <= active.rank(now)
 }
 
-// distance returns the round trip of the active way, or zero if too few pings were answered. An idle way has had few
+// distance returns the round trip of the active path, or zero if too few pings were answered. An idle path has had few
 // pings, each of which may have been late, so distance sends another until there are enough.
 func (p *paths) distance() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, w := time.Now(), p.active.Load()
-	if w == nil {
+	now, pa := time.Now(), p.active.Load()
+	if pa == nil {
 		return 0
 	}
-	if p.answersPings && w.answers < distanceAnswers && now.Sub(w.askedAt) > 2*pathInterval {
-		p.ask(w, now)
+	if p.answersPings && pa.answers < distanceAnswers && now.Sub(pa.askedAt) > 2*pathInterval {
+		p.ask(pa, now)
 	}
-	if w.answers < distanceAnswers/2 {
+	if pa.answers < distanceAnswers/2 {
 		return 0
 	}
-	return w.rtt
+	return pa.rtt
 }
 
 // describe adds what the paths know to a peer's status.
 func (p *paths) describe(s *PeerStatus) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, w := time.Now(), p.active.Load()
-	if w == nil {
+	now, pa := time.Now(), p.active.Load()
+	if pa == nil {
 		return
 	}
-	s.Endpoint = addrOf(w.to)
-	s.RTT = w.rtt
+	s.Endpoint = addrOf(pa.to)
+	s.RTT = pa.rtt
 	s.NAT = p.nat
 	s.Silent = p.silent(now)
-	if r, ok := w.to.(relayed); ok {
+	if r, ok := pa.to.(relayed); ok {
 		s.Relay = r.link.Relay
-		for _, o := range p.ways {
+		for _, o := range p.known {
 			if !o.relayed() {
 				s.Avoided = max(s.Avoided, o.avoidUntil.Sub(now))
 			}

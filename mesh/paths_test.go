@@ -182,7 +182,7 @@ func testRelayWithoutUDP(t *testing.T) {
 		}()
 	}
 	open.Store(true)
-	waitFor(t, "direct way", func() bool { return n[0].relayUsed() == "" && n[1].relayUsed() == "" })
+	waitFor(t, "direct path", func() bool { return n[0].relayUsed() == "" && n[1].relayUsed() == "" })
 	before := arrived.Load()
 	waitFor(t, "packet on it", func() bool { return arrived.Load() > before+100 })
 	close(stop)
@@ -210,7 +210,7 @@ func testRelayWithoutUDP(t *testing.T) {
 // FuzzPathMessages: whatever a peer sends is read as it was written, or refused.
 func FuzzPathMessages(f *testing.F) {
 	a := netip.MustParseAddrPort("[2001:db8::1]:5")
-	f.Add(pong{ping: ping{way: 1, sentAt: 2, sent: 3, large: true}, received: 4, seen: a}.encode())
+	f.Add(pong{ping: ping{path: 1, sentAt: 2, sent: 3, large: true}, received: 4, seen: a}.encode())
 	f.Add(candidates{a, netip.MustParseAddrPort("192.0.2.1:6")}.encode())
 	f.Add(moved{avoid: time.Second}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/mesh/relay"
 )
 
-// relayed is the way to a node through a relay.
+// relayed is the path to a node through a relay.
 type relayed struct {
 	link *relay.Link
 	node string // its ID

@@ -92,15 +92,15 @@ func TestAttempts(t *testing.T) {
 	}
 }
 
-// silentOutside does not answer for 198.51.100.0/24.
-type silentOutside struct {
-	*fakeOutside
+// silentEgress does not answer for 198.51.100.0/24.
+type silentEgress struct {
+	*fakeEgress
 	waiting atomic.Int32
 }
 
-func (o *silentOutside) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+func (o *silentEgress) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	if !netip.MustParsePrefix("198.51.100.0/24").Contains(to.Addr()) {
-		return o.fakeOutside.DialContext(ctx, network, to)
+		return o.fakeEgress.DialContext(ctx, network, to)
 	}
 	o.waiting.Add(1)
 	defer o.waiting.Add(-1)
@@ -118,7 +118,7 @@ func TestEgressFloodIsBounded(t *testing.T) {
 		{"many silent hosts", 100, maxTaskAttempts},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			out := &silentOutside{fakeOutside: newFakeOutside(t)}
+			out := &silentEgress{fakeEgress: newFakeEgress(t)}
 			w := newTestWorld(t)
 			n := w.node("100.127.0.1", func(c *Config) { c.Egress = out })
 			flooder, other := w.task(n, "10.1.0.10"), w.task(n, "10.1.0.11")

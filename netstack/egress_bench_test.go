@@ -20,7 +20,7 @@ func BenchmarkEgressList(b *testing.B) {
 	const server, perRound = "203.0.113.9:443", 200
 	names := []string{"base", "none", "public", "name"}
 	lists := map[string]string{"public": "public", "name": "10.0.0.0/8:5432,*.example.org,*.example.net:443"}
-	n := publishingNode(b, node1, loopback, newFakeOutside(b))
+	n := publishingNode(b, node1, loopback, newFakeEgress(b))
 	n.set(vipTables())
 	w := firewall.New(slog.New(slog.DiscardHandler))
 	loads := map[string][]func(){}

@@ -19,8 +19,8 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// fakeOutside connects everything to one listener, refuses 203.0.113.66, and records the addresses.
-type fakeOutside struct {
+// fakeEgress connects everything to one listener, refuses 203.0.113.66, and records the addresses.
+type fakeEgress struct {
 	tcp, udp string
 
 	mu      sync.Mutex
@@ -28,7 +28,7 @@ type fakeOutside struct {
 	servers map[netip.AddrPort]netip.AddrPort // see mirror
 }
 
-func (o *fakeOutside) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+func (o *fakeEgress) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	o.mu.Lock()
 	o.dialed = append(o.dialed, to)
 	o.mu.Unlock()
@@ -42,14 +42,14 @@ func (o *fakeOutside) DialContext(ctx context.Context, network string, to netip.
 	return d.DialContext(ctx, "tcp", o.tcp)
 }
 
-func (o *fakeOutside) count() int {
+func (o *fakeEgress) count() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.dialed)
 }
 
-// newFakeOutside has an echo server for both protocols.
-func newFakeOutside(t testing.TB) *fakeOutside {
+// newFakeEgress has an echo server for both protocols.
+func newFakeEgress(t testing.TB) *fakeEgress {
 	ln, err := net.Listen("tcp", loopback+":0")
 	if err != nil {
 		t.Fatal(err)
@@ -83,12 +83,12 @@ func newFakeOutside(t testing.TB) *fakeOutside {
 		}
 	})
 	t.Cleanup(func() { _ = ln.Close(); _ = pc.Close(); wg.Wait() })
-	return &fakeOutside{tcp: ln.Addr().String(), udp: pc.LocalAddr().String()}
+	return &fakeEgress{tcp: ln.Addr().String(), udp: pc.LocalAddr().String()}
 }
 
 // egressWorld is a node with a task in an ordinary network and one in an internal network, and a fake outside.
-func egressWorld(t testing.TB) (n *testNode, open, closed *testTask, out *fakeOutside) {
-	out = newFakeOutside(t)
+func egressWorld(t testing.TB) (n *testNode, open, closed *testTask, out *fakeEgress) {
+	out = newFakeEgress(t)
 	w := newTestWorld(t)
 	n = w.node("100.127.0.1", func(c *Config) { c.Egress = out })
 	open, closed = w.task(n, "10.1.0.10"), w.task(n, "10.2.0.10")

@@ -13,16 +13,16 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
-// fakePackets is a socket to a fakeOutside, whose servers really have addresses of this host.
+// fakePackets is a socket to a fakeEgress, whose servers really have addresses of this host.
 type fakePackets struct {
 	*hostEgressSocket
-	out *fakeOutside
+	out *fakeEgress
 
 	mu    sync.Mutex
 	names map[netip.AddrPort]netip.AddrPort // of the servers, by their real addresses
 }
 
-func (o *fakeOutside) ListenPacket(ctx context.Context, _ string) (net.PacketConn, error) {
+func (o *fakeEgress) ListenPacket(ctx context.Context, _ string) (net.PacketConn, error) {
 	pc, err := (&net.ListenConfig{}).ListenPacket(ctx, "udp4", loopback+":0")
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (p *fakePackets) ReadFrom(b []byte) (int, net.Addr, error) {
 }
 
 // mirror starts a server outside that answers with the address that it sees.
-func (o *fakeOutside) mirror(t *testing.T, at string) *net.UDPConn {
+func (o *fakeEgress) mirror(t *testing.T, at string) *net.UDPConn {
 	t.Helper()
 	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(loopback)})
 	if err != nil {

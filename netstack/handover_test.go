@@ -22,7 +22,7 @@ import (
 
 // machine has what outlives a node's agents: the devices of two tasks, 10.0.16.2 and .3, and the published ports.
 type machine struct {
-	out      *fakeOutside
+	out      *fakeEgress
 	tables   *Tables
 	devices  map[string]*os.File
 	tasks    map[string]*netstacktest.Stack
@@ -36,7 +36,7 @@ type machine struct {
 func newMachine(t *testing.T) *machine {
 	t.Helper()
 	m := &machine{
-		out: newFakeOutside(t), devices: map[string]*os.File{}, tasks: map[string]*netstacktest.Stack{},
+		out: newFakeEgress(t), devices: map[string]*os.File{}, tasks: map[string]*netstacktest.Stack{},
 		tcp: freePort(t, "tcp"), udp: freePort(t, "udp"), sockets: map[string]*os.File{},
 	}
 	for _, a := range []string{"10.0.16.2", "10.0.16.3"} {

@@ -76,7 +76,7 @@ func newIdentityWorld(t *testing.T, seed uint64) *identityWorld {
 	w.serveDatagrams("outside", socket)
 	for i, self := range []string{node1, node2} {
 		n := newUpgradableNode(t, self, privateLoopback(fmt.Sprint(21+i)))
-		n.outside = &narrowOutside{host: n.host, tcp: listener.Addr(), udp: socket.LocalAddr()}
+		n.outside = &narrowEgress{host: n.host, tcp: listener.Addr(), udp: socket.LocalAddr()}
 		w.nodes[i] = n
 	}
 	w.nodes[0].other, w.nodes[1].other = w.nodes[1], w.nodes[0]

@@ -29,7 +29,7 @@ type upgradableNode struct {
 	self netip.Addr
 	// host is the address of its published ports and outgoing sockets.
 	host    netip.Addr
-	outside *narrowOutside
+	outside *narrowEgress
 	other   *upgradableNode
 	tables  *Tables
 	agent   atomic.Pointer[wholeNode]
@@ -178,20 +178,20 @@ func passOn(t *testing.T, old, next *Netstack) {
 	next.TakeOver(h, conns)
 }
 
-// outsideServer is the address at which tasks reach the server of a narrowOutside.
+// outsideServer is the address at which tasks reach the server of a narrowEgress.
 var outsideServer = netip.MustParseAddrPort("203.0.113.9:9")
 
-// narrowOutside leads to one server. It has few source ports, so that they come up again soon.
-type narrowOutside struct {
+// narrowEgress leads to one server. It has few source ports, so that they come up again soon.
+type narrowEgress struct {
 	host     netip.Addr
 	tcp, udp net.Addr
 }
 
-func (o *narrowOutside) DialContext(ctx context.Context, network string, _ netip.AddrPort) (net.Conn, error) {
+func (o *narrowEgress) DialContext(ctx context.Context, network string, _ netip.AddrPort) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, network, o.tcp.String())
 }
 
-func (o *narrowOutside) ListenPacket(context.Context, string) (net.PacketConn, error) {
+func (o *narrowEgress) ListenPacket(context.Context, string) (net.PacketConn, error) {
 	const first, count = 30000, 2700 // between the ports of freePort and those that the kernel chooses
 	for {
 		at := netip.AddrPortFrom(o.host, uint16(first+rand.IntN(count)))

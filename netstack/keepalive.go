@@ -167,8 +167,7 @@ func (r *proxyRun) probePeer(ctx context.Context, peer duplex, patience time.Dur
 	return false
 }
 
-// probeNode sends a keepalive probe to the client's node, which holds it back like a task's. An older node answers at
-// once.
+// probeNode sends a keepalive probe to the client's node, which holds it back like a task's.
 func (r *proxyRun) probeNode(c *stackConn) (answered func() bool) {
 	received := &c.ep.Stats().(*tcp.Stats).SegmentsReceived
 	before := received.Value()

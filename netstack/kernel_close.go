@@ -29,8 +29,8 @@ func (c *kernelConn) Close() error {
 // endTimeWait removes what is left in the task of a connection that has ended in both directions.
 //
 // If the task has closed first, its end stays in TIME_WAIT for a minute, and keeps the mark. It would answer a SYN with
-// the same ports that comes through the link inside the namespace, so that connections of the stack stall: also those
-// of an earlier version after a rollback. A reset with the next sequence number ends that state (RFC 1337).
+// the same ports that comes through the link inside the namespace, so that connections of the stack stall. A reset
+// with the next sequence number ends that state (RFC 1337).
 func (c *kernelConn) endTimeWait() {
 	next, ok := 0, false
 	_ = c.socket.raw.Control(func(fd uintptr) { next, ok = finalSequence(int(fd)) })

@@ -1,7 +1,6 @@
 package netstack
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -175,7 +174,7 @@ func (c supportCollector) Collect(to chan<- prometheus.Metric) {
 	for l := range c.f.attached {
 		if !seen[l.cfg.TaskID] {
 			seen[l.cfg.TaskID] = true
-			counts[cmp.Or(l.cfg.Sockets.Support, tasksocket.OldSandbox)]++
+			counts[l.cfg.Sockets.Support]++
 		}
 	}
 	c.f.mu.Unlock()

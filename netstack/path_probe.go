@@ -15,8 +15,8 @@ import (
 // what routers report. If routers report nothing, or their reports are filtered, larger packets just disappear. So
 // while there are large packets to a node, it gets two probes in each round: a small one, and one of the path's MTU. If
 // it only answers the small one, the next round has several sizes, and the largest that is answered is the new MTU. The
-// same finds out whether larger sizes work: jumbo frames, or the old MTU after a while. A node with an older version
-// answers no probes, and nothing changes.
+// same finds out whether larger sizes work: jumbo frames, or the old MTU after a while. While a node answers no probes,
+// nothing changes.
 
 const (
 	// protoProbe is IANA's protocol number for experiments (RFC 3692). Such packets only go between nodes, inside

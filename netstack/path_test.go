@@ -37,7 +37,7 @@ func TestPath(t *testing.T) {
 		"jumbo frames no more":         {{9000, 8925, 2, 8925}, {1500, 8925, deadline, DefaultMTU}},
 		"a node without probes":        {{0, DefaultMTU, 0, DefaultMTU}},
 		"the same, and jumbo frames":   {{0, 8925, 0, DefaultMTU}},
-		"an older program comes back":  {{9000, 8925, 2, 8925}, {0, 8925, deadline, DefaultMTU}},
+		"the node stops answering":     {{9000, 8925, 2, 8925}, {0, 8925, deadline, DefaultMTU}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &path{}

@@ -29,7 +29,7 @@ import (
 //
 // A payload that does not fit behind that header goes in two datagrams, whose kinds have the bits udpTail and udpBody.
 // Both begin with the same serial number of four bytes. The first has the payload's last 128 bytes, and the second the
-// rest. Nodes of 0.5 and earlier drop them.
+// rest.
 const (
 	peerPort    = 2378
 	peerVersion = 1

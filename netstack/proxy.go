@@ -34,7 +34,7 @@ type proxy struct {
 	log       *slog.Logger
 	tables    func() *tables
 	outside   Egress
-	uplink    *uplink // nil with a Config.Outside
+	uplink    *uplink // nil with a Config.Egress
 	budget    *budget.Account
 	limits    dialLimits
 	metrics   *proxyMetrics

@@ -16,14 +16,14 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// closedOutside refuses all connections.
-type closedOutside struct{}
+// closedEgress refuses all connections.
+type closedEgress struct{}
 
-func (closedOutside) DialContext(context.Context, string, netip.AddrPort) (net.Conn, error) {
+func (closedEgress) DialContext(context.Context, string, netip.AddrPort) (net.Conn, error) {
 	return nil, syscall.ECONNREFUSED
 }
 
-func (closedOutside) ListenPacket(context.Context, string) (net.PacketConn, error) {
+func (closedEgress) ListenPacket(context.Context, string) (net.PacketConn, error) {
 	return nil, syscall.ECONNREFUSED
 }
 
@@ -53,7 +53,7 @@ func FuzzInject(f *testing.F) {
 
 	n := &testNode{self: netip.MustParseAddr("100.127.0.1")}
 	n.tabs.Store(compile(&Tables{}))
-	cfg := Config{MTU: DefaultMTU, Egress: closedOutside{}, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{MTU: DefaultMTU, Egress: closedEgress{}, Logger: slog.New(slog.DiscardHandler)}
 	p, err := newProxy(cfg, n.tabs.Load)
 	if err != nil {
 		f.Fatal(err)

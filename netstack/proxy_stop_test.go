@@ -14,13 +14,13 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// pausedOutside calls pause between a successful dial and its return.
-type pausedOutside struct {
+// pausedEgress calls pause between a successful dial and its return.
+type pausedEgress struct {
 	Egress
 	pause func()
 }
 
-func (o pausedOutside) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+func (o pausedEgress) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	c, err := o.Egress.DialContext(context.WithoutCancel(ctx), network, to)
 	o.pause()
 	return c, err
@@ -33,7 +33,7 @@ func TestEgressStopsBeforeHandshake(t *testing.T) {
 		pauseIn func(e *egress, pause func())
 	}{
 		"outside": {"203.0.113.9:80", func(e *egress, pause func()) {
-			e.outside = pausedOutside{Egress: e.outside, pause: pause}
+			e.outside = pausedEgress{Egress: e.outside, pause: pause}
 		}},
 		"site": {"10.1.0.1:443", func(e *egress, pause func()) {
 			var calls atomic.Int32

@@ -99,7 +99,7 @@ func TestPublishAcrossNodes(t *testing.T) {
 }
 
 func TestEgressOfWholeNode(t *testing.T) {
-	out := newFakeOutside(t)
+	out := newFakeEgress(t)
 	n := publishingNode(t, node1, loopback, out)
 	n.set(vipTables(on(3)))
 	task := n.task(t, TUN, "10.0.16.3")

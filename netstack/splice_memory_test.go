@@ -160,7 +160,7 @@ func TestServicesTakeTurnsInACrowd(t *testing.T) {
 func TestFullServiceLeavesRoom(t *testing.T) {
 	const size = 2 << 20
 	w := newTestWorld(t)
-	outside := newFakeOutside(t)
+	outside := newFakeEgress(t)
 	n := w.node("100.127.0.1", func(c *Config) { c.Budget, c.Egress = budget.New(size), outside })
 	busy, quiet := w.task(n, "10.1.0.2"), w.task(n, "10.1.0.3")
 	busy.echoTCP(t, 80)

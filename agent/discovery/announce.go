@@ -20,8 +20,6 @@ import (
 const (
 	// AnnouncePort is where nodes listen for the leader, at their mesh addresses.
 	AnnouncePort = meshport.Announce
-	// AnnounceConns is how many connections one manager may have at once.
-	AnnounceConns = meshport.AnnounceConns
 	// maxAnnouncement bounds the size of an announcement, maxManagers the number of addresses in it.
 	maxAnnouncement = 8 << 10
 	maxManagers     = 32
@@ -38,7 +36,7 @@ const (
 	joinTime = 10 * time.Second
 )
 
-// termNote follows the addresses in an announcement. Nodes up to 0.5 do not read it, and their leaders send none.
+// termNote follows the addresses in an announcement.
 type termNote struct {
 	Term uint64 `json:"Term"`
 }
@@ -54,7 +52,7 @@ type Announcer struct {
 	// Dial connects to a node's mesh address.
 	Dial   func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	Logger *slog.Logger
-	// Term returns the term in which this manager leads. It may be nil.
+	// Term returns the term in which this manager leads.
 	Term func() uint64
 	// TellSelf announces this manager to its own node, which the mesh does not reach. It may be nil.
 	TellSelf func()
@@ -120,8 +118,8 @@ func (a *Announcer) round(ctx context.Context, began time.Time) {
 
 func (a *Announcer) message() ([]byte, error) {
 	addrs, err := json.Marshal(a.Managers())
-	if err != nil || a.Term == nil {
-		return addrs, err
+	if err != nil {
+		return nil, err
 	}
 	note, err := json.Marshal(termNote{a.Term()})
 	return append(addrs, note...), err
@@ -142,7 +140,7 @@ func (a *Announcer) call(ctx context.Context, to netip.Addr, message []byte) err
 	if _, err := conn.Write(message); err != nil {
 		return err
 	}
-	// The node answers with one byte. Nodes up to 0.5 close the connection instead.
+	// The node answers with one byte. If it refuses the announcement it closes the connection, which is an answer, too.
 	_, err = io.Copy(io.Discard, io.LimitReader(conn, 1))
 	return err
 }

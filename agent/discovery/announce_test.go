@@ -59,6 +59,7 @@ func TestAnnounce(t *testing.T) {
 		Store:      store,
 		HasSession: func(id string) bool { return id == "ready" },
 		Managers:   func() []string { return want },
+		Term:       func() uint64 { return 7 },
 		Dial: func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 			if to != netip.MustParseAddrPort("100.127.0.3:2380") {
 				t.Errorf("called %s", to)
@@ -78,13 +79,10 @@ func TestAnnounce(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	for _, wantTerm := range []uint64{0, 7} { // leaders up to 0.5 name none
-		c.round(ctx, began)
-		<-announced
-		if addr, term := b.Leader(); addr != want[0] || term != wantTerm {
-			t.Errorf("%s leads in term %d, want %d", addr, term, wantTerm)
-		}
-		c.Term = func() uint64 { return 7 }
+	c.round(ctx, began)
+	<-announced
+	if addr, term := b.Leader(); addr != want[0] || term != 7 {
+		t.Errorf("%s leads in term %d, want %s in term 7", addr, term, want[0])
 	}
 	if !c.Answered("silent") || c.Answered("joining") {
 		t.Error("only the node that was called has answered")
@@ -100,7 +98,7 @@ func TestAnnounce(t *testing.T) {
 		return b.receive(from{far, "127.0.0.1:9"})
 	}
 	for _, bad := range []string{
-		"", "[]", `["nowhere"]`, `{"a":1}`, `["` + strings.Repeat("x", maxAnnouncement),
+		"", "[]", `["nowhere"]`, `["192.0.2.9:2377"]`, `{"a":1}`, `["` + strings.Repeat("x", maxAnnouncement),
 		`[` + strings.Repeat(`"192.0.2.1:1",`, maxManagers) + `"192.0.2.1:1"]`,
 	} {
 		if hear(bad) == nil {
@@ -108,7 +106,7 @@ func TestAnnounce(t *testing.T) {
 		}
 	}
 	is("127.0.0.2")
-	if err := hear(`["192.0.2.9:2377"]`); err == nil || !slices.Equal(b.Managers(), want) {
+	if err := hear(`["192.0.2.9:2377"]{"Term":8}`); err == nil || !slices.Equal(b.Managers(), want) {
 		t.Errorf("a worker's word counts: %v, %v", err, b.Managers())
 	}
 }

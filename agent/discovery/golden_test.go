@@ -1,7 +1,9 @@
 package discovery
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -20,8 +22,9 @@ func TestGolden(t *testing.T) {
 	goldentest.CheckWords(t, map[string]any{"2380": AnnouncePort, "2381": GossipPort})
 }
 
-// announced returns the announcement that a leader sends to a node without a session.
+// announced returns the announcement that a leader sends to a node without a session, up to its termNote.
 func announced(t *testing.T) goldentest.Codec[[]string] {
+	const note = `{"Term":7}`
 	log := slog.New(slog.DiscardHandler)
 	return goldentest.Codec[[]string]{
 		Encode: func(managers []string) ([]byte, error) {
@@ -35,6 +38,7 @@ func announced(t *testing.T) goldentest.Codec[[]string] {
 				Store: store, Logger: log,
 				HasSession: func(string) bool { return false },
 				Managers:   func() []string { return managers },
+				Term:       func() uint64 { return 7 },
 				Dial: func(context.Context, netip.AddrPort) (net.Conn, error) {
 					near, far := net.Pipe()
 					go func() {
@@ -47,12 +51,16 @@ func announced(t *testing.T) goldentest.Codec[[]string] {
 				},
 			}
 			c.round(t.Context(), time.Now())
-			return <-said, nil
+			addrs, hasNote := bytes.CutSuffix(<-said, []byte(note))
+			if !hasNote {
+				return nil, fmt.Errorf("the announcement %s does not end with %s", addrs, note)
+			}
+			return addrs, nil
 		},
 		Decode: func(said []byte) ([]string, error) {
 			near, far := net.Pipe()
 			defer near.Close()
-			go func() { _, _ = near.Write(said); near.Close() }()
+			go func() { _, _ = near.Write([]byte(string(said) + note)); near.Close() }()
 			b := &Listener{IsManager: func(netip.Addr) bool { return true }, Announced: func() {}, Logger: log}
 			err := b.receive(from{far, "100.127.0.1:9"})
 			return b.Managers(), err

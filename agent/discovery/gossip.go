@@ -24,8 +24,6 @@ import (
 const (
 	// GossipPort is where nodes exchange managers' addresses, at their mesh addresses.
 	GossipPort = meshport.Gossip
-	// GossipConns is how many connections one node may have at once.
-	GossipConns = meshport.GossipConns
 	// gossipEvery is the pause between two rounds, and how long a manager may be without a leader before the first one.
 	gossipEvery = 3 * time.Second
 	// gossipPeers is how many nodes are asked in a round, gossipTimeout how long each may take.

@@ -105,10 +105,12 @@ func (l *Listener) receive(c net.Conn) error {
 			return err
 		}
 	}
-	// The answer makes the leader close the connection, so the wait for a term ends even if the leader sends none.
-	_, _ = c.Write([]byte{'\n'})
 	var note termNote
-	_ = in.Decode(&note)
+	if err := in.Decode(&note); err != nil {
+		return fmt.Errorf("read the term: %w", err)
+	}
+	_, _ = c.Write([]byte{'\n'}) // shows the leader that this node is alive
+
 	l.mu.Lock()
 	news := !slices.Equal(l.addrs, addrs)
 	l.addrs, l.term = addrs, note.Term

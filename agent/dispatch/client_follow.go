@@ -2,9 +2,8 @@ package dispatch
 
 import "sync"
 
-// Follow tells the client that the manager at addr leads in a term, which is zero if that manager does not name it.
-// The client leaves a session of an earlier term at once: a stalled leader may send heartbeats long after it was
-// replaced. Without a session, it tries addr next.
+// Follow tells the client that the manager at addr leads in a term. The client leaves a session of an earlier term at
+// once: a stalled leader may send heartbeats long after it was replaced. Without a session, it tries addr next.
 func (c *Client) Follow(addr string, term uint64) {
 	if c.target.announce(announcement{addr, term}) {
 		c.Moved()

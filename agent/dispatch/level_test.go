@@ -40,7 +40,6 @@ func TestSessionLevel(t *testing.T) {
 	}
 	f.addNode("n1", swarm.NodeRoleWorker)
 	s := m.raw("n1")
-	s.send(upMessage{Facts: &Facts{}})
 	s.until("the level", func(m downMessage) bool { return m.Level == state.Level })
 
 	// A program that sends no level counts as level 1.

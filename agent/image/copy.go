@@ -202,25 +202,20 @@ func (x *Exchange) askHolders(ctx context.Context, nodes []netip.Addr, id string
 			answers[i] = resp
 		}
 	})
-	var newer, older []holder
 	for i, a := range nodes {
 		if answers[i] == nil {
 			continue
 		}
 		h := x.holderAt(a)
-		h.archivesOnly = answers[i].Header.Get(headerLayers) == ""
 		h.diffIDs = strings.Fields(answers[i].Header.Get(headerDiffIDs))
 		h.incomplete = answers[i].StatusCode == statusIncomplete
-		switch {
-		case h.incomplete:
+		if h.incomplete {
 			incomplete = append(incomplete, h)
-		case h.archivesOnly:
-			older = append(older, h)
-		default:
-			newer = append(newer, h)
+		} else {
+			whole = append(whole, h)
 		}
 	}
-	return append(newer, older...), incomplete
+	return whole, incomplete
 }
 
 // each calls do n times, several at a time, and waits for all calls.

@@ -11,8 +11,8 @@
 //	                               that has the image answers this request and the next two.
 //	GET /v1/layers/sha256:…?layer=DIGEST@OFFSET
 //	                               the rest of some of that image's layers, in one zstd stream.
-//	GET /v1/images/sha256:…        the whole image, in the format of the engine's save. It is for nodes of 0.4,
-//	                               and for disks without room for single layers.
+//	GET /v1/images/sha256:…        the whole image, in the format of the engine's save. It is for disks without room
+//	                               for single layers.
 //	POST /v1/keep?id=…&name=…      a manager asks the node to copy an image that only one node has.
 //	POST /v1/prefetch?id=…&name=…  the same for the image of an update that has not reached the node yet.
 //	GET /v1/needed?key=…           does a service need the image with one of these digests or names? Managers answer.

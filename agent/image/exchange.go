@@ -44,8 +44,7 @@ type Config struct {
 	Engine Engine
 	// Layers is set if the engine can read single layers. Any other engine saves the whole image for that.
 	Layers LayerStore
-	// Dir is the directory in which layers are staged during a transfer. Without it, the node sends and receives only
-	// whole archives.
+	// Dir is the directory in which layers are staged during a transfer.
 	Dir string
 	// Listen opens the listener that other nodes reach (netstack.ListenPeers).
 	Listen func() (net.Listener, error)
@@ -108,8 +107,8 @@ const (
 // New checks cfg.
 func New(cfg Config) (*Exchange, error) {
 	reachesPeers := cfg.Listen != nil && cfg.Dial != nil && cfg.Peers != nil
-	if cfg.Engine == nil || !reachesPeers {
-		return nil, errors.New("image exchange: an engine, a way to other nodes and their list are needed")
+	if cfg.Engine == nil || cfg.Dir == "" || !reachesPeers {
+		return nil, errors.New("image exchange: an engine, a directory, a way to other nodes and their list are needed")
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	x := &Exchange{
@@ -119,7 +118,7 @@ func New(cfg Config) (*Exchange, error) {
 		staging:    staging{dir: cfg.Dir, free: freeSpace},
 		recipients: map[string][]netip.Addr{}, uploadsTo: map[netip.Addr]int{},
 		transfers: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "meshswarm_image_copies_total",
+			Name: "meshswarm_image_transfers_total",
 			Help: "Images copied between nodes, by direction (in, out) and result.",
 		}, []string{"direction", "result"}),
 		received: prometheus.NewCounter(prometheus.CounterOpts{

@@ -36,8 +36,6 @@ type world struct {
 	down    []string
 	// stored has the images of the swarm's backups, which only managers read.
 	stored *snapshot.ImageStore
-	// archivesOnly makes the nodes that start from now on behave like those of 0.4.
-	archivesOnly bool
 	// wrapEngine, if set, changes the engines of the nodes that start from now on.
 	wrapEngine func(*fakeEngine) Engine
 }
@@ -103,9 +101,7 @@ func (w *world) start(i int) *node {
 	if w.wrapEngine != nil {
 		c.Engine = w.wrapEngine(n.engine)
 	}
-	if !w.archivesOnly {
-		c.Dir = filepath.Join(w.t.TempDir(), "layers")
-	}
+	c.Dir = filepath.Join(w.t.TempDir(), "layers")
 	c.Fetched = &Fetched{Engine: n.engine, Path: filepath.Join(w.t.TempDir(), "fetched")}
 	c.Needs = func(keys []string) (needed, known bool) {
 		w.mu.Lock()

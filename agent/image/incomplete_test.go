@@ -22,7 +22,7 @@ func (e *fakeEngine) addWithout(t *testing.T, id string, data []byte, blob strin
 	e.images[id] = packed(files)
 }
 
-// The error blames the source, whatever its version, and the engine gets nothing of the image.
+// The error blames the source, and the engine gets nothing of the image.
 func TestIncompleteSource(t *testing.T) {
 	inBothWays(t, "copy", func(t *testing.T, n []*node) {
 		id, data := layeredOCI("base", "top")

@@ -230,43 +230,20 @@ func TestWrongLayer(t *testing.T) {
 	n[1].checkNothingStaged(t)
 }
 
-// Where single layers are impossible, the whole archive is sent.
+// If either disk has no room for single layers, the whole archive is sent.
 func TestWholeArchives(t *testing.T) {
 	t.Parallel()
 	for _, side := range []int{0, 1} {
-		for why, set := range map[string]func(*world, []*node){
-			"version 0.4": func(w *world, n []*node) {
-				w.archivesOnly = true
-				n[side] = w.start(side)
-			},
-			"a small disk": func(_ *world, n []*node) {
-				n[side].staging.free = func(string) (int64, error) { return diskReserve, nil }
-			},
-		} {
-			t.Run(fmt.Sprint(why, " on node ", side), func(t *testing.T) {
-				w, n := newWorld(t, 1, 1)
-				set(w, n)
-				id, data := layered(base, "new")
-				n[0].engine.add(id, data)
-				n[1].engine.add(layered(base, "old"))
-				n[1].checkCopy(t, id, base, "new")
-				n[1].checkReceived(t, large, large)
-			})
-		}
+		t.Run(fmt.Sprint("a small disk on node ", side), func(t *testing.T) {
+			_, n := newWorld(t, 1, 1)
+			n[side].staging.free = func(string) (int64, error) { return diskReserve, nil }
+			id, data := layered(base, "new")
+			n[0].engine.add(id, data)
+			n[1].engine.add(layered(base, "old"))
+			n[1].checkCopy(t, id, base, "new")
+			n[1].checkReceived(t, large, large)
+		})
 	}
-}
-
-func TestNewerSourceFirst(t *testing.T) {
-	w, n := newWorld(t, 4, 1)
-	id, data := layered(base, "new")
-	n[3].engine.add(id, data)
-	w.archivesOnly = true
-	for i := range 3 {
-		w.start(i).engine.add(id, data)
-	}
-	n[4].engine.add(layered(base, "old"))
-	n[4].checkCopy(t, id, base, "new")
-	n[4].checkReceived(t, 0, 0)
 }
 
 // A layer is served only as a part of an image whose full ID the caller knows.

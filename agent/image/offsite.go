@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"slices"
 
@@ -57,22 +56,6 @@ func openStored(r *snapshot.ImageReader) (*opened, error) {
 		return r.WriteLayer(ctx, w, l.digest, offset)
 	}
 	return &opened{outline: o, write: write, close: r.Close}, nil
-}
-
-// Load loads an image from an off-site store into an engine of any kind, and returns its ID there. It reads all layers
-// from the store, needs no disk space besides the engine's, and gives the image no name.
-func Load(ctx context.Context, engine Engine, r *snapshot.ImageReader) (id string, _ error) {
-	image, err := openStored(r)
-	if err != nil {
-		return "", err
-	}
-	x := &Exchange{cfg: Config{Engine: engine}, log: slog.New(slog.DiscardHandler)}
-	have, err := x.inventory(ctx)
-	if err != nil {
-		return "", err
-	}
-	have.images = nil
-	return x.loadOpened(ctx, image, planLoad(image.outline, have), func(string) {})
 }
 
 // loadOpened streams an image into the engine.

@@ -62,17 +62,6 @@ func acrossEngines(t *testing.T, test func(t *testing.T, s *snapshot.ImageStore,
 
 var storedLayers = []string{"the base", "twice", "twice", "the top"}
 
-func TestLoad(t *testing.T) {
-	acrossEngines(t, func(t *testing.T, s *snapshot.ImageStore, id string, restorer func(*node)) {
-		n := &node{Exchange: &Exchange{}, engine: newFakeEngine()}
-		restorer(n)
-		own := must(Load(t.Context(), n.engine, must(s.Open(id))))
-		if _, got := (fakeStore{engine: n.engine}).layers(own); !slices.Equal(got, storedLayers) {
-			t.Errorf("the engine has the layers %q", got)
-		}
-	})
-}
-
 func (w *world) offSite(_ context.Context, id string) (*snapshot.ImageReader, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -7,8 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// pathPrefetch asks a node to copy an image, like pathKeep. It is a separate path so that nodes of version 0.4 reject
-// the request. If they accepted it, they would copy the image again when their task starts.
+// pathPrefetch asks a node to copy an image, like pathKeep, for a task that it is about to get.
 const pathPrefetch = "/v1/prefetch"
 
 // Prefetch asks some nodes to copy an image now, in this order, because an update is about to give them tasks with it.

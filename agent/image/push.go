@@ -77,7 +77,7 @@ type pushJob struct {
 // newPusher returns nil if the node cannot use pushes, or has no need for them.
 func newPusher(cfg Config, staging *staging, log *slog.Logger) *pusher {
 	engine, canPush := cfg.Engine.(pushEngine)
-	if !canPush || cfg.Layers != nil || cfg.Dir == "" {
+	if !canPush || cfg.Layers != nil {
 		return nil
 	}
 	return &pusher{

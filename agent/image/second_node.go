@@ -212,8 +212,6 @@ func (x *Exchange) askToCopy(ctx context.Context, p Peer, path, id, name string)
 	switch {
 	case err != nil:
 		return err
-	case resp.StatusCode == http.StatusNotFound:
-		return errors.New("its version of meshswarm keeps no copies")
 	case string(text) != kept:
 		return errors.New(strings.TrimSpace(string(text)))
 	}

@@ -21,7 +21,7 @@ const (
 	pathFind   = "/v1/find"
 	pathImages = "/v1/images/"
 	headerSize = "Image-Size"
-	// statusIncomplete answers for an image that the engine cannot save whole. No version counts that node as a holder.
+	// statusIncomplete answers for an image that the engine cannot save whole. That node is not a holder.
 	statusIncomplete = http.StatusConflict
 
 	// writeTimeout is how long the other node may accept no data.
@@ -37,10 +37,8 @@ func (x *Exchange) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+pathFind, x.serveFind)
 	mux.HandleFunc("GET "+pathImages+"{id}", x.serveImage) // and HEAD
-	if x.cfg.Dir != "" {
-		mux.HandleFunc("GET "+pathContents+"{id}", x.serveContents)
-		mux.HandleFunc("GET "+pathLayers+"{id}", x.serveLayers)
-	}
+	mux.HandleFunc("GET "+pathContents+"{id}", x.serveContents)
+	mux.HandleFunc("GET "+pathLayers+"{id}", x.serveLayers)
 	mux.HandleFunc("POST "+pathKeep, x.serveCopy(x.keep))
 	mux.HandleFunc("POST "+pathPrefetch, x.serveCopy(x.prefetch))
 	mux.HandleFunc("GET "+pathNeeded, x.serveNeeded)
@@ -110,9 +108,7 @@ func (x *Exchange) serveImage(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method == http.MethodHead {
 		w.Header().Set(headerSize, strconv.FormatInt(found.Size, 10))
-		if x.cfg.Dir != "" {
-			w.Header().Set(headerLayers, "1")
-		}
+		w.Header().Set(headerLayers, "1")
 		if image, ok := x.pushable(r.Context(), found); ok && len(image.layers) <= maxParts {
 			w.Header().Set(headerDiffIDs, strings.Join(image.layers, " "))
 		}

@@ -44,17 +44,12 @@ func (e *engineError) Unwrap() error { return e.err }
 
 var errSilent = errors.New("the node has gone silent")
 
-// errNoRoute: the node does not know the request, or in the case of an archive the image.
-var errNoRoute = errors.New("it answers 404 Not Found")
-
 // holder is a node that has an image.
 type holder struct {
 	addr netip.Addr
 	name string
 	// prefix precedes the paths of requests, if the node is a manager that reads the image from the off-site store.
 	prefix string
-	// archivesOnly: the node is known to serve no single layers.
-	archivesOnly bool
 	// diffIDs are the image's layers, if the node has offered to omit the lowest. They are not verified.
 	diffIDs []string
 	// incomplete: the node can run the image, but cannot send it.
@@ -66,17 +61,12 @@ func (x *Exchange) copyFrom(ctx context.Context, from holder, id string, report 
 	if from.incomplete {
 		return "", fmt.Errorf("copy from %s: %w", from.name, errIncomplete)
 	}
-	whole := x.cfg.Dir == "" || from.archivesOnly
-	if !whole {
-		own, err = x.copyLayers(ctx, from, id, report)
-		_, refused := errors.AsType[*refusalError](err)
-		_, noRoom := errors.AsType[*diskError](err)
-		if refused || noRoom {
-			x.log.Warn("copying a whole image instead of its new layers", "image", id, "peer", from.name, "err", err)
-		}
-		whole = refused || noRoom || errors.Is(err, errNoRoute)
-	}
-	if whole {
+
+	own, err = x.copyLayers(ctx, from, id, report)
+	_, refused := errors.AsType[*refusalError](err)
+	_, noRoom := errors.AsType[*diskError](err)
+	if refused || noRoom {
+		x.log.Warn("copying a whole image instead of its new layers", "image", id, "peer", from.name, "err", err)
 		own, err = x.copyArchive(ctx, from, id, report)
 	}
 	if err != nil {
@@ -120,8 +110,6 @@ func (x *Exchange) download(
 		busy := &busyError{}
 		_ = json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&busy.others)
 		return busy
-	case http.StatusNotFound:
-		return errNoRoute
 	case statusIncomplete:
 		return errIncomplete
 	default:

@@ -58,16 +58,19 @@ func TestCopyBetweenStores(t *testing.T) {
 	}
 }
 
-// inBothWays runs a test with a manager and a worker that exchange layers, and again with a manager of 0.4.
+// inBothWays runs a test with a manager and a worker that exchange layers, and again with disks too small for that.
 func inBothWays(t *testing.T, name string, test func(*testing.T, []*node)) {
-	for way, archivesOnly := range map[string]bool{"layers": false, "archive": true} {
-		t.Run(name+"/"+way, func(t *testing.T) {
-			w, n := newWorld(t, 1, 1)
-			w.archivesOnly = archivesOnly
-			n[0] = w.start(0)
-			test(t, n)
-		})
-	}
+	t.Run(name+"/layers", func(t *testing.T) {
+		_, nodes := newWorld(t, 1, 1)
+		test(t, nodes)
+	})
+	t.Run(name+"/archive", func(t *testing.T) {
+		_, nodes := newWorld(t, 1, 1)
+		for _, n := range nodes {
+			n.staging.free = func(string) (int64, error) { return 0, nil }
+		}
+		test(t, nodes)
+	})
 }
 
 func inContainerd(e *fakeEngine) { e.containerd = true }

@@ -38,6 +38,8 @@ type testSwarm struct {
 	store   *state.Store
 	reports map[string]*Report
 	clock   time.Time
+	// ahead is by how many seconds the clocks of nodes differ from clock.
+	ahead map[string]int64
 }
 
 func newTestSwarm(t testing.TB) *testSwarm {
@@ -47,7 +49,9 @@ func newTestSwarm(t testing.TB) *testSwarm {
 		Logger: slog.New(slog.DiscardHandler),
 		Report: func(_ context.Context, id string) (*Report, error) {
 			if r := s.reports[id]; r != nil {
-				return r, nil
+				timed := *r
+				timed.Time = s.clock.Unix() + s.ahead[id]
+				return &timed, nil
 			}
 			return nil, errors.New("page not found")
 		},
@@ -175,7 +179,7 @@ func TestRates(t *testing.T) {
 	equal(t, "total after a restart", s.now.Load().pairs[pair{"web", "db"}].total.Connections, uint64(80))
 }
 
-// A node of an older version, or one that has stopped to answer, has no figures, and what has ended leaves nothing.
+// A node that has never answered, or has stopped to answer, has no figures, and what has ended leaves nothing.
 func TestWhatEndsGoes(t *testing.T) {
 	s := newTestSwarm(t)
 	s.apply(state.Create, readyNode("old"))
@@ -458,8 +462,8 @@ func TestMetricsOutliveAnUpgrade(t *testing.T) {
 func TestClockAhead(t *testing.T) {
 	for ahead, want := range map[int64]float64{0: 0, -100: 0, 600: 600, -1800: -1800} {
 		s := newTestSwarm(t)
-		s.work(1) // b tells no time, like a node of 0.2
-		s.reports["a"].Time = s.clock.Unix() + ahead
+		s.work(1)
+		s.ahead = map[string]int64{"a": ahead}
 		s.round(t.Context(), s.clock)
 		nodes := s.Stats().Nodes
 		equal(t, "clocks", []float64{nodes[0].ClockAhead, nodes[1].ClockAhead}, []float64{want, 0})

@@ -43,7 +43,7 @@ var nodeMetrics = []metric[storedNode]{
 	{"reporting", "1 while the node sends its figures.", func(n storedNode) float64 { return one(n.reporting) }},
 	{"certificate_expiry_timestamp_seconds", "When the node's certificate ends.",
 		func(n storedNode) float64 { return float64(max(n.CertExpiry.Unix(), 0)) }},
-	{"unreached_peers", "Nodes that are up, and to which this one has no way.",
+	{"unreached_peers", "Nodes that are up, and to which this one has no path.",
 		func(n storedNode) float64 { return float64(len(n.Unreached)) }},
 }
 

@@ -22,7 +22,7 @@ const (
 	maxReportTasks     = 2048
 	maxReportPairs     = 4096
 	maxReportSites     = 2048
-	maxReportWays      = 100
+	maxReportPaths     = 100
 	maxEngineError     = 256
 	maxReportDisks     = 2
 	maxReportShortages = 8
@@ -36,7 +36,7 @@ const (
 type Report struct {
 	// Clock is the time of the measurement since the Sampler was made.
 	Clock uint64 `json:"Clock"`
-	// Time is the machine's clock, in seconds since 1970; 0 from a node of 0.2.
+	// Time is the machine's clock, in seconds since 1970.
 	Time int64 `json:"Time,omitempty"`
 	// CPU is the time that the machine's cores have worked.
 	CPU         uint64 `json:"CPU"`
@@ -50,15 +50,12 @@ type Report struct {
 	// NoBoot is as in ownapi.NodeStats.
 	NoBoot bool `json:"NoBoot,omitempty"`
 	// ShutdownRisk is as in ownapi.NodeStats.
-	ShutdownRisk string `json:"ShutdownRisk,omitempty"`
-	// Disks is empty from a node of 0.3 or earlier.
-	Disks []ownapi.Disk `json:"Disks,omitempty"`
-	// TrafficBudget is absent from a node of 0.4 or earlier.
+	ShutdownRisk  string               `json:"ShutdownRisk,omitempty"`
+	Disks         []ownapi.Disk        `json:"Disks,omitempty"`
 	TrafficBudget ownapi.TrafficBudget `json:"TrafficBudget,omitzero"`
-	// Shortages has the most frequent first. It is absent from a node of 0.5 or earlier.
+	// Shortages has the most frequent first.
 	Shortages []ownapi.Shortage `json:"Shortages,omitempty"`
-	// Pace is absent from a node of 0.5 or earlier.
-	Pace ownapi.Pace `json:"Pace,omitzero"`
+	Pace      ownapi.Pace       `json:"Pace,omitzero"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.
 	Relayed   []string            `json:"Relayed,omitempty"`
 	Unreached []string            `json:"Unreached,omitempty"`
@@ -149,8 +146,8 @@ func (r *Report) clip() {
 	r.Tasks = first(r.Tasks, maxReportTasks)
 	r.Pairs = first(r.Pairs, maxReportPairs)
 	r.Sites = first(r.Sites, maxReportSites)
-	r.Unreached = first(r.Unreached, maxReportWays)
-	r.Relayed = first(r.Relayed, maxReportWays-len(r.Unreached))
+	r.Unreached = first(r.Unreached, maxReportPaths)
+	r.Relayed = first(r.Relayed, maxReportPaths-len(r.Unreached))
 	r.Shortages = first(r.Shortages, maxReportShortages)
 	for i, s := range r.Shortages {
 		r.Shortages[i].Service, r.Shortages[i].Cause = line(s.Service), line(s.Cause)

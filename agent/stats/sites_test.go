@@ -51,7 +51,6 @@ func TestEvidenceAgainstSites(t *testing.T) {
 		a, b ownapi.SiteCounts // the reports of two nodes
 		want ownapi.SiteStats
 	}{
-		"the guess of a 0.4 node": {a: ownapi.SiteCounts{Hung: task}},
 		"timeouts": {
 			a:    ownapi.SiteCounts{TimingOut: task},
 			want: ownapi.SiteStats{HungTask: task, Cause: ownapi.CauseTimeout},

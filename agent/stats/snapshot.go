@@ -18,8 +18,8 @@ const (
 	maxPairs = 20_000
 	// quietAfter is for how long a pair without traffic is still shown.
 	quietAfter = 10 * time.Minute
-	// allWays is the number of nodes up to which direct ways (paths between two nodes) are listed, too.
-	allWays = 100
+	// allPaths is the number of nodes up to which direct paths are listed, too.
+	allPaths = 100
 )
 
 // A snapshot is the result of a round. It is immutable.
@@ -142,7 +142,7 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	if addr, err := netip.ParseAddr(r.RefusedBalancer); err == nil {
 		stats.RefusedBalancer = addr.WithZone("").String()
 	}
-	if ahead := float64(r.Time) - float64(n.at.Unix()); r.Time != 0 && math.Abs(ahead) >= clockTolerance {
+	if ahead := float64(r.Time) - float64(n.at.Unix()); math.Abs(ahead) >= clockTolerance {
 		stats.ClockAhead = ahead
 	}
 	var sum rates
@@ -154,7 +154,8 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	return stats
 }
 
-// node returns a node's statistics, with its ways: whether it reaches each other node directly, by relay or not at all.
+// node returns a node's statistics, with its paths: whether it reaches each other node directly, by relay or not at
+// all.
 func (s *snapshot) node(id string) ownapi.NodeStats {
 	stats := s.nodes[id]
 	stats.ID, stats.Ways = id, map[string]string{}
@@ -162,7 +163,7 @@ func (s *snapshot) node(id string) ownapi.NodeStats {
 	if n == nil {
 		return stats
 	}
-	if len(s.nodes) <= allWays {
+	if len(s.nodes) <= allPaths {
 		for other := range s.nodes {
 			stats.Ways[other] = ownapi.WayDirect
 		}

@@ -61,11 +61,8 @@ func Warn(ctx context.Context, text string) {
 	}
 }
 
-// Progress reports how far a Controller's call is: the message is in the task's status until the next step. ctx is the
-// call's, and so is the goroutine. Each new message goes to the managers, so call Progress every few seconds at most.
-func Progress(ctx context.Context, message string) { ProgressMessage(ctx, reason.FromText(message)) }
-
-// ProgressMessage is like Progress for a message with private parts or a reason code.
+// ProgressMessage reports how far a Controller's call is: the message is in the task's status until the next step. ctx
+// is the call's, and so is the goroutine. Each new message goes to the managers, so call it every few seconds at most.
 func ProgressMessage(ctx context.Context, message reason.Message) {
 	if setMessage, ok := ctx.Value(progressKey{}).(func(reason.Message)); ok {
 		setMessage(message)

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"encoding/json"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -18,6 +19,13 @@ func TestGolden(t *testing.T) {
 	in := func(dir string) *Worker {
 		return &Worker{cfg: Config{Dir: dir, Sealer: goldentest.Sealer{}}, log: slog.New(slog.DiscardHandler)}
 	}
+	decode := func(data []byte) (map[string]swarm.TaskStatus, error) {
+		w := in(t.TempDir())
+		if err := os.WriteFile(filepath.Join(w.cfg.Dir, file), data, 0o600); err != nil {
+			return nil, err
+		}
+		return w.loadRecord()
+	}
 	goldentest.Check(t, file, goldentest.Codec[map[string]swarm.TaskStatus]{
 		Encode: func(all map[string]swarm.TaskStatus) ([]byte, error) {
 			w := in(t.TempDir())
@@ -25,12 +33,13 @@ func TestGolden(t *testing.T) {
 			w.saveRecord()
 			return os.ReadFile(filepath.Join(w.cfg.Dir, file))
 		},
-		Decode: func(data []byte) (map[string]swarm.TaskStatus, error) {
-			w := in(t.TempDir())
-			if err := os.WriteFile(filepath.Join(w.cfg.Dir, file), data, 0o600); err != nil {
+		Decode: decode,
+		Text: func(data []byte) ([]byte, error) {
+			all, err := decode(data)
+			if err != nil {
 				return nil, err
 			}
-			return w.loadRecord()
+			return json.Marshal(all)
 		},
 	})
 }

@@ -127,7 +127,7 @@ func (r *runner) wait(ctx context.Context) error {
 		missing := func() bool { return len(without(ports, state.ObservedOf(r.status).Listens)) > 0 }
 		var all []netip.AddrPort
 		if r.w.cfg.Listeners != nil && missing() {
-			listens := ports // a sandbox of 0.3 cannot tell, and a needless wait is bounded
+			listens := ports // if the sandbox cannot tell: a needless wait is bounded
 			if found, err := r.w.cfg.Listeners(ctx, r.id); err == nil || ctx.Err() != nil {
 				all, listens = found, reachable(found)
 			}

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
 )
 
@@ -15,13 +18,19 @@ func TestReleasedData(t *testing.T) {
 			cfg: Config{Dir: filepath.Join(f.Dir, "tasks"), Sealer: f.Sealer(t)},
 			log: slog.New(slog.DiscardHandler),
 		}
-		for range 2 {
-			var err error
-			if w.statuses, err = w.loadRecord(); err != nil {
-				t.Fatal(err)
-			}
-			f.Compare(t, "task record", w.statuses)
-			w.saveRecord()
+		var err error
+		if w.statuses, err = w.loadRecord(); err != nil {
+			t.Fatal(err)
+		}
+		f.Compare(t, "task record", w.statuses)
+
+		w.saveRecord()
+		again, err := w.loadRecord()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(w.statuses, again, cmpopts.EquateEmpty()); diff != "" {
+			t.Errorf("the record has changed (-read +written):\n%s", diff)
 		}
 	})
 }

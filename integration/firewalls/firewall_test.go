@@ -77,32 +77,32 @@ func TestFirewalls(t *testing.T) {
 	if out := s.On(1, "service", "logs", "any_probe"); strings.Count(out, "@node") < tasks {
 		t.Errorf("not all tasks have output: %s", out)
 	}
-	awaitWay(s, coneA, coneB, "direct")
-	awaitWay(s, symmetricA, openLeader, "direct")
-	awaitWay(s, symmetricA, symmetricB, "node2")
-	awaitWay(s, withoutUDP, behindProxy, "node2")
+	awaitPath(s, coneA, coneB, "direct")
+	awaitPath(s, symmetricA, openLeader, "direct")
+	awaitPath(s, symmetricA, symmetricB, "node2")
+	awaitPath(s, withoutUDP, behindProxy, "node2")
 	awaitOutput(s, symmetricA, `(?s)node7 +\S+ +through node2 +\S+s +0% +14\d\d +symmetric\n.* cone\n.*`+
 		`NAT of this node: symmetric.*both sides are behind NATs`, "doctor", "network")
 	awaitOutput(s, 1, `Way:\s+through node2`, "node", "inspect", "--pretty", "node3")
 	awaitOutput(s, openFollower, `msg="node is ready".* addr=10.88.0.4:`, "node", "logs", "node4")
 	allAnswer("at first")
 	// A node that everybody reaches fronts all others, also one that it reaches only through a relay.
-	awaitWay(s, withoutUDP, openLeader, "node2")
+	awaitPath(s, withoutUDP, openLeader, "node2")
 	awaitSite(s, tasks)
 
 	firewall(s, withoutUDP, anyTCP, anyUDP)
-	awaitWay(s, withoutUDP, openLeader, "direct")
+	awaitPath(s, withoutUDP, openLeader, "direct")
 	allAnswer("UDP opens")
 	firewall(s, withoutUDP, anyTCP)
 	allAnswer("UDP closes")
-	awaitWay(s, withoutUDP, openLeader, "node2")
+	awaitPath(s, withoutUDP, openLeader, "node2")
 
 	for i := symmetricA; i <= coneB; i++ {
 		configure(s, fmt.Sprint("r", i), "conntrack", "--flush")
 	}
 	allAnswer("the NATs forget")
-	awaitWay(s, coneA, coneB, "direct")
-	awaitWay(s, symmetricA, symmetricB, "node2")
+	awaitPath(s, coneA, coneB, "direct")
+	awaitPath(s, symmetricA, symmetricB, "node2")
 
 	if !testing.Short() && !skiptest.Once() {
 		next := filepath.Join(t.TempDir(), "next")
@@ -115,12 +115,12 @@ func TestFirewalls(t *testing.T) {
 			talkFrom(i) // its execs have ended, but not the connections from the other nodes
 			allAnswer(fmt.Sprintf("node%d is upgraded", i))
 		}
-		awaitWay(s, coneA, coneB, "direct")
+		awaitPath(s, coneA, coneB, "direct")
 	}
 
 	s.Kill(openFollower)
 	allAnswer("the relay is killed")
-	awaitWay(s, symmetricA, symmetricB, "node1")
+	awaitPath(s, symmetricA, symmetricB, "node1")
 	awaitTasks(s, behindProxy, tasks)
 
 	files, _ := filepath.Glob(filepath.Join(s.Nodes[behindProxy-1].Dir, "d", "*"))
@@ -155,8 +155,8 @@ func swarmBehindObstacles(t *testing.T, password string) *lab.Machines {
 	return s
 }
 
-// TestUnreachedNode: a node with a session, but without a way in the mesh, gets no clients of other nodes, and the
-// service's displays say why. When its way is back, the manager gets another address under its name, and then the
+// TestUnreachedNode: a node with a session, but without a path in the mesh, gets no clients of other nodes, and the
+// service's displays say why. When its path is back, the manager gets another address under its name, and then the
 // worker: no connection is lost, and the swarm learns the addresses.
 func TestUnreachedNode(t *testing.T) {
 	skiptest.NotInCI(t)
@@ -199,7 +199,7 @@ func TestUnreachedNode(t *testing.T) {
 		"--format", "{{.Status.Addr}} {{.ManagerStatus.Addr}}")
 	awaitOutput(s, 2, `session begins.* addr=10.88.0.11:2377`, "node", "logs", "self")
 	firewall(s, 2, anyTCP)
-	awaitWay(s, 2, 1, "node1")
+	awaitPath(s, 2, 1, "node1")
 	ask()()
 	s.Address(2, lab.MachineAddr(12))
 	ask()()
@@ -261,11 +261,11 @@ func awaitSite(s *lab.Machines, count int) {
 	})
 }
 
-// awaitWay waits until two nodes reach each other "direct", or through the manager with a name.
-func awaitWay(s *lab.Machines, a, b int, want string) {
+// awaitPath waits until two nodes reach each other "direct", or through the manager with a name.
+func awaitPath(s *lab.Machines, a, b int, want string) {
 	s.T.Helper()
 	for from, to := range map[int]int{a: b, b: a} {
-		lab.Eventually(s.T, 2*time.Minute, fmt.Sprintf("the way %q from node%d to node%d", want, from, to),
+		lab.Eventually(s.T, 2*time.Minute, fmt.Sprintf("the path %q from node%d to node%d", want, from, to),
 			func() error {
 				info, err := s.Nodes[to-1].API.Info(s.T.Context())
 				if err != nil {

@@ -65,7 +65,7 @@ func relayedPair(b *testing.B) (rows string) {
 		for _, i := range []int{1, 0} {
 			ask()()
 			firewall(s, 2, []string{anyTCP, anyUDP}[:2-i]...)
-			awaitWay(s, 2, 3, []string{"direct", "node1"}[i])
+			awaitPath(s, 2, 3, []string{"direct", "node1"}[i])
 			_, longest := ask()()
 			silence[i] = max(silence[i], longest)
 			out := s.On(1, "service", "exec", "iperf-node3", "iperf3", "-f", "g", "-t", "3", "-c", "iperf-node2")
@@ -110,17 +110,17 @@ func relayedCrowd(b *testing.B) (rows string) {
 	const term, processorTime = "meshswarm_raft_term_count", "process_cpu_seconds_total"
 	var rate, elections, leaderLoad [2]float64
 	var changes [2][]float64
-	for _, way := range []int{1, 0} {
-		for i := managers + 1; way == 0 && i <= managers+workers; i++ {
+	for _, path := range []int{1, 0} {
+		for i := managers + 1; path == 0 && i <= managers+workers; i++ {
 			firewall(s, i, anyTCP, anyUDP)
 		}
-		for i := managers + 1; way == 0 && i <= managers+workers; i++ {
+		for i := managers + 1; path == 0 && i <= managers+workers; i++ {
 			awaitOutput(s, i, `NAT of this node: none$`, "doctor", "network") // no hint follows
 		}
 		termBefore, timeBefore := metric(term), 0.0
-		rate[way], changes[way] = downloadAll(s, managers+1, workers, func() { timeBefore = metric(processorTime) })
-		elections[way] = metric(term) - termBefore
-		leaderLoad[way] = (metric(processorTime) - timeBefore) / downloadsLast.Seconds()
+		rate[path], changes[path] = downloadAll(s, managers+1, workers, func() { timeBefore = metric(processorTime) })
+		elections[path] = metric(term) - termBefore
+		leaderLoad[path] = (metric(processorTime) - timeBefore) / downloadsLast.Seconds()
 	}
 	return fmt.Sprintf("| `up --join` begins → first response from a remote task, ms "+
 		"| | %.0f | longest %.0f |\n",

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
 
 // The candidates of BenchmarkIdle.
@@ -44,9 +46,9 @@ func (t idleTable) misses() (lines []string) {
 		switch {
 		case r.limit == 0 || len(r.values[baseline]) == 0:
 		case !known:
-			lines = append(lines, name+": nothing was counted for 0.5")
+			lines = append(lines, name+": nothing was counted for the last release")
 		case ratio > r.limit:
-			lines = append(lines, fmt.Sprintf("%s: %.2f times that of 0.5, and the limit is %v", name, ratio, r.limit))
+			lines = append(lines, fmt.Sprintf("%s: %.2f times the last release's, limit %v", name, ratio, r.limit))
 		}
 		docker := r.values[onDocker]
 		if r.belowDocker && len(docker) > 0 && mean(r.values[current]) >= mean(docker) {
@@ -58,7 +60,8 @@ func (t idleTable) misses() (lines []string) {
 
 // String returns the table in Markdown.
 func (t idleTable) String() string {
-	text := "| | For each node or task | Result | 0.5 | Docker | Ratio to 0.5 | Limit |\n" +
+	last := releasedtest.Last().Version
+	text := "| | For each node or task | Result | " + last + " | Docker | Ratio to " + last + " | Limit |\n" +
 		"|---|---|---|---|---|---|---|\n"
 	for i, r := range t {
 		var subject, ratio, limit string

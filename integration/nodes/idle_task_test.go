@@ -33,10 +33,12 @@ func measureTasks(b *testing.B) idleTable {
 		s.On(1, "network", "create", "app")
 	}
 	const subject = "one task"
-	plain := &idleRow{subject: subject, figure: "memory beside it, MiB", limit: 0.5, belowDocker: true}
-	checked := &idleRow{subject: subject, figure: "the same with a health check, MiB", limit: 0.5, belowDocker: true}
+	plain := &idleRow{subject: subject, figure: "memory beside it, MiB", limit: memoryLimit, belowDocker: true}
+	checked := &idleRow{
+		subject: subject, figure: "the same with a health check, MiB", limit: memoryLimit, belowDocker: true,
+	}
 	count := &idleRow{subject: subject, figure: "processes beside it"}
-	check := &idleRow{subject: subject, figure: "processor time of one health check, ms", limit: 0.5}
+	check := &idleRow{subject: subject, figure: "processor time of one health check, ms", limit: workLimit}
 
 	without := runTasks(nodes, window, "--no-healthcheck")
 	with := runTasks(nodes, window, "--health-interval", "1s", "--health-cmd", "echo >>"+checksFile)

@@ -11,20 +11,26 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
 
 var (
 	idleWindow = flag.Duration("window", 0, "how long BenchmarkIdle measures; jobs and snapshots need whole minutes")
-	idleAlone  = flag.Bool("alone", false, "BenchmarkIdle measures neither 0.5 nor Docker, and so checks no limit")
+	idleAlone  = flag.Bool("alone", false, "BenchmarkIdle measures only this tree, and so checks no limit")
 )
 
-// baselineCommit is the release 0.5, to which the limits refer.
-const baselineCommit = "d966a9bb"
+// The highest accepted ratios to the last release. Figures that depend on timing vary more from run to run.
+const (
+	memoryLimit = 1.1
+	workLimit   = 1.25
+	// In an empty swarm, a few events make up much of a figure.
+	emptyLimit = 1.5
+)
 
 // idleMethod is the text above the table of BenchmarkIdle.
 const idleMethod = `
 Each swarm has three managers with the native runtime, under an unprivileged account without a range of user IDs. Each
-node has its own network namespace, ext4 disk and copy of the binary. A swarm of 0.5 runs at the same time.
+node has its own network namespace, ext4 disk and copy of the binary. A swarm of the last release runs beside it.
 
 The swarms with 10 and 100 services have 3 and 30 stacks of busybox, so 4 and 40 tasks run on each node. A stack has a
 site with two replicas and a health check every 10 s, a service with a check every 30 s and a memory limit, and a
@@ -64,19 +70,21 @@ type idleSize struct {
 	name     string
 	services int
 	window   time.Duration
-	// limits are the highest accepted ratios to 0.5, by figure.
+	// limits are the highest accepted ratios to the last release, by figure.
 	limits map[string]float64
 }
 
 var idleSizes = []idleSize{
-	{"empty", 0, time.Minute, map[string]float64{wakeUps: 0.5, sent: 0.5}},
+	{"empty", 0, time.Minute, map[string]float64{memory: memoryLimit, wakeUps: emptyLimit, sent: emptyLimit}},
 	{"10-services", 10, 5 * time.Minute, nil},
 	// Five minutes include a snapshot of Raft.
-	{"100-services", 100, 5 * time.Minute, map[string]float64{memory: 0.5, processor: 0.35, writes: 0.3}},
+	{"100-services", 100, 5 * time.Minute, map[string]float64{
+		memory: memoryLimit, processor: workLimit, writes: workLimit,
+	}},
 }
 
-// BenchmarkIdle measures what idle swarms, tasks and health checks cost, beside 0.5 and Docker. `make bench-idle` runs
-// it.
+// BenchmarkIdle measures what idle swarms, tasks and health checks cost, beside the last release and Docker.
+// `make bench-idle` runs it.
 func BenchmarkIdle(b *testing.B) {
 	var table idleTable
 	passed := true
@@ -103,13 +111,13 @@ func BenchmarkIdle(b *testing.B) {
 	}
 }
 
-// startCandidates starts a swarm with the program under test, and then one with 0.5.
+// startCandidates starts a swarm with the program under test, and then one with the last release.
 func startCandidates(b *testing.B, nodes int) []*meteredSwarm {
 	swarms := []*meteredSwarm{startMeteredSwarm(b, lab.Binary(b), "", nodes)}
 	if *idleAlone {
 		return swarms
 	}
-	return append(swarms, startMeteredSwarm(b, releases.Program(b, baselineCommit), "", nodes))
+	return append(swarms, startMeteredSwarm(b, releases.Program(b, releasedtest.Last().Commit), "", nodes))
 }
 
 func (size idleSize) measure(b *testing.B) (rows idleTable) {

@@ -34,7 +34,7 @@ func TestNoDecisionByText(t *testing.T) {
 
 // textReaders are the functions that recognize a message by its words, as older releases need.
 var textReaders = []string{
-	"reason.FromText", "allowlist.Text", "access.Text", "rule.ErrorText", "task.Progress",
+	"reason.FromText", "allowlist.Text", "access.Text", "rule.ErrorText",
 	"state.DelaysStart",
 }
 

@@ -37,11 +37,7 @@ type PeerConfig struct {
 func (d *Device) SetPeer(key wg.NoisePublicKey, c PeerConfig) error {
 	d.configuring.Lock()
 	defer d.configuring.Unlock()
-	return d.setPeer(key, c)
-}
 
-// setPeer is SetPeer for a caller that holds configuring.
-func (d *Device) setPeer(key wg.NoisePublicKey, c PeerConfig) error {
 	p := d.LookupPeer(key)
 	switch {
 	case d.isClosed():
@@ -52,16 +48,15 @@ func (d *Device) setPeer(key wg.NoisePublicKey, c PeerConfig) error {
 		p = newPeer(d, key, c.Route)
 	}
 	p.exchange.setStandby(c.Standby)
-	restarted := p.stopped.Swap(false)
 	d.allowed.set(p, c.AllowedIPs)
 	d.mu.Lock()
 	d.peers[key] = p
 	d.mu.Unlock()
 	hadKeepalive := p.timers.interval.Swap(int64(c.Keepalive.Truncate(time.Second))) != 0
-	if (restarted || !hadKeepalive) && p.active() {
+	if !hadKeepalive && p.active() {
 		p.persist()
 	}
-	p.SendStagedPackets()
+	p.sendStagedPackets()
 	return nil
 }
 
@@ -117,7 +112,7 @@ func (d *Device) Peers() []PeerStatus {
 var errNoSession = errors.New("no session with the peer")
 
 // SendControl encrypts a message for the Route at the other end, and passes the datagram to send. The message must
-// begin with four zero bits, so that it is not an IP packet, and a peer without support for it drops it.
+// begin with four zero bits, so that it is not an IP packet.
 func (p *Peer) SendControl(message []byte, send func(datagram []byte) error) error {
 	s := p.session()
 	if s == nil || !p.active() {
@@ -129,5 +124,5 @@ func (p *Peer) SendControl(message []byte, send func(datagram []byte) error) err
 	}
 	buf := make([]byte, wg.MessageTransportSize+len(message)+wg.PaddingMultiple)
 	size := copy(buf[wg.MessageTransportHeaderSize:], message)
-	return send(s.seal(buf, size, int(p.device.mtu.Load()), counter, new(nonce)))
+	return send(s.seal(buf, size, p.device.mtu, counter, new(nonce)))
 }

@@ -26,7 +26,7 @@ type Device struct {
 	tun   tun.Device
 	bind  conn.Bind
 	log   *wg.Logger
-	mtu   atomic.Int64
+	mtu   int
 	began time.Time
 
 	identity identity
@@ -39,14 +39,12 @@ type Device struct {
 	direct  int         // see directMessages
 	work    chan *batch // unbuffered: only an idle worker takes a batch
 
-	up        atomic.Bool
-	port      atomic.Uint32
-	closed    chan struct{}
-	running   sync.WaitGroup // all goroutines but the receivers
-	receiving sync.WaitGroup
+	up      atomic.Bool
+	port    atomic.Uint32
+	closed  chan struct{}
+	running sync.WaitGroup
 
-	configuring sync.Mutex // held by Up, Down, Close, and changes of peers and of the bind
-	start       sync.Once  // of the goroutines in running
+	configuring sync.Mutex // held by Up, Close, and changes of peers
 
 	mu    sync.RWMutex
 	peers map[wg.NoisePublicKey]*Peer
@@ -54,8 +52,7 @@ type Device struct {
 
 var errClosed = errors.New("the WireGuard device is closed")
 
-// NewDevice returns a device that does nothing until Up. It reads the MTU once, and ignores the tun.Device's events
-// unless the caller runs RoutineTUNEventReader.
+// NewDevice returns a device that does nothing until Up. It reads the MTU once, and ignores the tun.Device's events.
 func NewDevice(packets tun.Device, bind conn.Bind, log *wg.Logger) *Device {
 	mtu, err := packets.MTU()
 	if err != nil || mtu <= 0 {
@@ -66,6 +63,7 @@ func NewDevice(packets tun.Device, bind conn.Bind, log *wg.Logger) *Device {
 		tun:       packets,
 		bind:      bind,
 		log:       log,
+		mtu:       mtu,
 		began:     time.Now(),
 		gate:      gate{queue: make(chan *message, wg.QueueHandshakeSize)},
 		allowed:   newAllowedIPs(),
@@ -75,7 +73,6 @@ func NewDevice(packets tun.Device, bind conn.Bind, log *wg.Logger) *Device {
 		closed:    make(chan struct{}),
 		peers:     make(map[wg.NoisePublicKey]*Peer),
 	}
-	d.mtu.Store(int64(mtu))
 	d.pools.init(messageSize(mtu), d.BatchSize())
 	d.senders.New = func() any { return d.newSender() }
 	return d
@@ -100,44 +97,32 @@ func (d *Device) Up() error {
 	case d.up.Load():
 		return nil
 	}
-	sockets, err := d.openBind()
+
+	sockets, port, err := d.bind.Open(0) // the bind chooses the port
 	if err != nil {
-		return err
+		return fmt.Errorf("open the sockets: %w", err)
 	}
+	d.port.Store(uint32(port))
+	d.log.Verbosef("WireGuard listens on port %d", port)
+
 	d.up.Store(true)
-	d.start.Do(d.run)
-	d.receiveFrom(sockets)
+	d.run(sockets)
 	for _, p := range d.allPeers() {
-		p.stopped.Store(false)
 		p.persist()
 	}
 	return nil
 }
 
 // run starts the goroutines that last until Close.
-func (d *Device) run() {
+func (d *Device) run(sockets []conn.ReceiveFunc) {
 	d.gate.limiter.Init()
 	for range runtime.NumCPU() {
 		d.running.Go(d.worker)
 		d.running.Go(d.handshaker)
 	}
 	d.running.Go(d.reader)
-}
-
-// openBind opens the sockets, on the port that they had before, if any.
-func (d *Device) openBind() ([]conn.ReceiveFunc, error) {
-	sockets, port, err := d.bind.Open(d.Port())
-	if err != nil {
-		return nil, fmt.Errorf("open the sockets: %w", err)
-	}
-	d.port.Store(uint32(port))
-	d.log.Verbosef("WireGuard listens on port %d", port)
-	return sockets, nil
-}
-
-func (d *Device) receiveFrom(sockets []conn.ReceiveFunc) {
 	for _, receive := range sockets {
-		d.receiving.Go(func() { d.receiver(d.bind.BatchSize(), receive) })
+		d.running.Go(func() { d.receiver(d.bind.BatchSize(), receive) })
 	}
 }
 
@@ -156,7 +141,6 @@ func (d *Device) Close() {
 	for _, p := range d.allPeers() {
 		d.remove(p)
 	}
-	d.receiving.Wait()
 	d.running.Wait()
 	d.gate.limiter.Close()
 	d.identity.Lock()

@@ -83,7 +83,6 @@ func TestConcurrentChanges(t *testing.T) {
 		for _, change := range []func(){
 			func() { send(i) },
 			func() { d.Peers(); d.ResendInitiations() },
-			func() { _, _, _ = d.Down(), d.Up(), d.BindUpdate() },
 			func() { _, _ = d.SetPrivateKey(spare[i].private), d.SetPrivateKey(keys[i].private) },
 			func() {
 				d.RemovePeer(keys[1-i].public)

@@ -8,7 +8,6 @@
 //   - handshake.go frames the handshake's messages, and gate.go decides which of them are worth processing.
 //   - session.go has a peer's sessions, timers.go when they are renewed and erased, transport.go their messages.
 //   - outbound.go and inbound.go are the path of a packet; allowed_ips.go finds its peer.
-//   - compat.go, pause.go and steps.go have the API of version 0.2 that a node does not use.
 //
 // The module's own device is not used because a packet passes through seven goroutines there, a silent peer costs 41
 // KiB, and the queues are unbounded. None of that can be changed from outside. This device differs as follows:

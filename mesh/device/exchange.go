@@ -42,7 +42,6 @@ type exchange struct {
 	attempt  *attempt      // our unanswered initiation, or nil
 	pause    time.Duration // before it is sent again
 	response []byte        // our last response, without its MACs
-	steps    steps         // of a handshake that the caller drives
 
 	// The timestamp in the last initiation that was accepted, and when it was accepted.
 	latest     tai64n.Timestamp

@@ -48,8 +48,8 @@ func (g *gate) enqueue(m *message) bool {
 	}
 }
 
-// IsUnderLoad reports whether handshakes need a cookie: too many have waited within wg.UnderLoadAfterTime.
-func (d *Device) IsUnderLoad() bool {
+// isUnderLoad reports whether handshakes need a cookie: too many have waited within wg.UnderLoadAfterTime.
+func (d *Device) isUnderLoad() bool {
 	if len(d.gate.queue) >= busyQueue {
 		d.gate.busyUntil.Store(d.age() + int64(wg.UnderLoadAfterTime))
 	}
@@ -78,7 +78,7 @@ func (d *Device) handshake(message []byte, from conn.Endpoint) error {
 		return d.takeCookie(message)
 	case !d.gate.cookies.CheckMAC1(message):
 		return errMAC1
-	case !d.IsUnderLoad():
+	case !d.isUnderLoad():
 	case !d.gate.cookies.CheckMAC2(message, from.DstToBytes()):
 		return d.giveCookie(message, from)
 	case !d.gate.limiter.Allow(from.DstIP()):
@@ -94,7 +94,7 @@ func (d *Device) handshake(message []byte, from conn.Endpoint) error {
 	if err := p.complete(message, from); err != nil {
 		return err
 	}
-	p.SendKeepalive() // the responder cannot send before it has received
+	p.sendKeepalive() // the responder cannot send before it has received
 	return nil
 }
 

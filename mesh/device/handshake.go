@@ -39,7 +39,7 @@ func frame(body []byte, header ...uint32) (message []byte) {
 func (p *Peer) sendHandshake(message []byte) error {
 	message = bytes.Clone(message)
 	p.macs.AddMacs(message)
-	err := p.SendBuffers([][]byte{message})
+	err := p.sendDatagrams([][]byte{message})
 	if err != nil {
 		p.device.log.Verbosef("%v: send a handshake message of type %d: %v", p, message[0], err)
 	}
@@ -92,7 +92,6 @@ func (p *Peer) newAttempt() (*attempt, error) {
 
 // dropAttempt forgets the handshake in progress, if there is one. The caller holds the exchange's lock.
 func (p *Peer) dropAttempt() {
-	p.dropSteps()
 	if a := p.endAttempt(); a != nil {
 		p.device.indices.free(a.index)
 	}

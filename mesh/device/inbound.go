@@ -126,7 +126,7 @@ func (p *Peer) deliver(b *batch) {
 		}
 		if p.confirm(m.session) {
 			p.route.Heard(m.endpoint, 0)
-			p.SendStagedPackets()
+			p.sendStagedPackets()
 		}
 		received += uint64(wg.MessageTransportSize + len(m.packet))
 		if len(m.packet) > 0 && m.packet[0]>>4 == 0 { // no version of IP

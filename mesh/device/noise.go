@@ -39,13 +39,13 @@ func (d *Device) SetPrivateKey(key wg.NoisePrivateKey) error {
 	d.identity.private, d.identity.public = key, wg.NoisePublicKey(public)
 	d.gate.cookies.Init(d.identity.public)
 	for _, p := range d.allPeers() {
-		p.ExpireCurrentKeypairs()
+		p.expireSessions()
 	}
 	return nil
 }
 
-// ExpireCurrentKeypairs ends sending in the peer's sessions, so that the next packet starts a handshake.
-func (p *Peer) ExpireCurrentKeypairs() {
+// expireSessions ends sending in the peer's sessions, so that the next packet starts a handshake.
+func (p *Peer) expireSessions() {
 	p.exchange.Lock()
 	p.dropAttempt()
 	p.exchange.response = nil

@@ -115,10 +115,10 @@ func (d *Device) batchOf(batches []*batch, peer *Peer) ([]*batch, *batch) {
 	return append(batches, b), b
 }
 
-// SendKeepalive sends a message without a packet, unless packets wait, which serve as well.
-func (p *Peer) SendKeepalive() {
+// sendKeepalive sends a message without a packet, unless packets wait, which serve as well.
+func (p *Peer) sendKeepalive() {
 	if p.staged.messages.Load() > 0 {
-		p.SendStagedPackets()
+		p.sendStagedPackets()
 		return
 	}
 	b := p.device.pools.batch(p)
@@ -134,7 +134,7 @@ func (p *Peer) send(b *batch) {
 		}
 	}
 	p.stage(b)
-	p.SendStagedPackets()
+	p.sendStagedPackets()
 }
 
 // staged is the list of a peer's batches that wait for a session.
@@ -181,9 +181,9 @@ func (p *Peer) unstage() *batch {
 	return b
 }
 
-// SendStagedPackets sends the staged packets if there is a session, and otherwise starts a handshake. It drops them if
+// sendStagedPackets sends the staged packets if there is a session, and otherwise starts a handshake. It drops them if
 // the peer is not active, which covers packets that were staged after Peer.reset flushed the list.
-func (p *Peer) SendStagedPackets() {
+func (p *Peer) sendStagedPackets() {
 	for p.staged.messages.Load() > 0 {
 		if !p.active() {
 			p.FlushStagedPackets()
@@ -222,7 +222,7 @@ func (p *Peer) transmit(b *batch, s *session) bool {
 	b.session, b.counter = s, first
 	if len(b.messages) <= d.direct && p.outbound.tryAcquire() {
 		p.sending.Unlock()
-		b.seal(int(d.mtu.Load()))
+		b.seal(d.mtu)
 		p.transmitSealed(b)
 		p.outbound.release()
 		return true
@@ -257,7 +257,7 @@ func (p *Peer) transmitSealed(b *batch) {
 		*datagrams = append(*datagrams, m.packet)
 	}
 	p.timers.sent(data) // before the answer can come
-	if err := p.SendBuffers(*datagrams); err != nil {
+	if err := p.sendDatagrams(*datagrams); err != nil {
 		p.device.log.Errorf("%v: send packets: %v", p, err)
 		return
 	}

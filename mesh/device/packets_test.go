@@ -171,14 +171,14 @@ func TestUpstream(t *testing.T) {
 			must(t, err)
 			route.Heard(ep, 1)
 			one, two := netip.MustParseAddr("1.0.0.1"), netip.MustParseAddr("1.0.0.2")
-			ways := []struct {
+			directions := []struct {
 				from, to *tuntest.ChannelTUN
 				packet   []byte
 			}{{ours, theirs, tuntest.Ping(two, one)}, {theirs, ours, tuntest.Ping(one, two)}}
 			if name == "upstream starts" {
-				ways[0], ways[1] = ways[1], ways[0]
+				directions[0], directions[1] = directions[1], directions[0]
 			}
-			for i, w := range append(ways, ways...) {
+			for i, w := range append(directions, directions...) {
 				w.from.Outbound <- w.packet
 				select {
 				case got := <-w.to.Inbound:

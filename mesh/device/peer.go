@@ -14,7 +14,6 @@ type Peer struct {
 	key     wg.NoisePublicKey
 	route   Route
 	removed atomic.Bool
-	stopped atomic.Bool // between Stop and Start
 
 	macs     wg.CookieGenerator
 	exchange exchange
@@ -41,10 +40,10 @@ func newPeer(d *Device, key wg.NoisePublicKey, route Route) *Peer {
 func (p *Peer) String() string { return "peer " + base64.StdEncoding.EncodeToString(p.key[:6]) }
 
 // active reports whether the peer may send and receive.
-func (p *Peer) active() bool { return p.device.up.Load() && !p.removed.Load() && !p.stopped.Load() }
+func (p *Peer) active() bool { return p.device.up.Load() && !p.removed.Load() }
 
-// SendBuffers passes finished datagrams to the peer's Route, and counts them.
-func (p *Peer) SendBuffers(datagrams [][]byte) error {
+// sendDatagrams passes finished datagrams to the peer's Route, and counts them.
+func (p *Peer) sendDatagrams(datagrams [][]byte) error {
 	if err := p.route.Send(datagrams); err != nil {
 		return err
 	}
@@ -56,22 +55,16 @@ func (p *Peer) SendBuffers(datagrams [][]byte) error {
 	return nil
 }
 
-// stop ends the peer for good.
+// stop ends the peer for good, with its timers and sessions. Handshakes check active under the exchange's lock, so none
+// leaves a key behind.
 func (p *Peer) stop() {
 	p.removed.Store(true)
-	p.reset()
-}
-
-// reset ends the timers and sessions of a peer that is no longer active. Handshakes check active under the exchange's
-// lock, so none leaves a key behind.
-func (p *Peer) reset() {
 	p.timers.stop()
-	p.ZeroAndFlushAll()
-	p.exchange.quietUntil.Store(0)
+	p.forget()
 }
 
-// ZeroAndFlushAll forgets the peer's sessions, its handshake in progress, and its waiting packets.
-func (p *Peer) ZeroAndFlushAll() {
+// forget drops the peer's sessions, its handshake in progress, and its waiting packets.
+func (p *Peer) forget() {
 	p.exchange.Lock()
 	p.dropAttempt()
 	p.dropSessions()

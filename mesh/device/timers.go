@@ -39,7 +39,7 @@ func (p *Peer) initTimers() {
 	}
 	t := &p.timers
 	t.retry, t.resend = timer(p.retry), timer(p.resend)
-	t.keepalive, t.persistent = timer(p.SendKeepalive), timer(p.persist)
+	t.keepalive, t.persistent = timer(p.sendKeepalive), timer(p.persist)
 	t.silence, t.erase = timer(p.renew), timer(p.erase)
 }
 
@@ -87,7 +87,7 @@ func (t *timers) postpone() {
 func (p *Peer) persist() {
 	if p.timers.interval.Load() > 0 {
 		p.timers.postpone()
-		p.SendKeepalive()
+		p.sendKeepalive()
 	}
 }
 

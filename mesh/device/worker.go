@@ -40,7 +40,7 @@ func (d *Device) worker() {
 // crypt encrypts or decrypts a locked batch, and unlocks it.
 func (d *Device) crypt(b *batch) {
 	if b.session != nil {
-		b.seal(int(d.mtu.Load()))
+		b.seal(d.mtu)
 	} else {
 		b.open()
 	}

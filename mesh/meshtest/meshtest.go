@@ -49,7 +49,7 @@ func (n *Network) Delay(d time.Duration) {
 	n.delay = d
 }
 
-// detour is a slow way to a bind, by a second address.
+// detour is a slow path to a bind, by a second address.
 type detour struct {
 	via, to netip.AddrPort
 	delay   time.Duration

@@ -191,7 +191,7 @@ func TestWhichLogsAreKept(t *testing.T) {
 	c := n.start(0)
 	for i, change := range []func(*fakeContainer){
 		func(c *fakeContainer) { c.Labels[state.LabelHook] = state.PreStartName },
-		func(c *fakeContainer) { // of 0.4
+		func(c *fakeContainer) { // as 0.4 has left it
 			delete(c.Labels, Label)
 			c.Labels[state.LabelStack] = "shop"
 		},

@@ -48,8 +48,9 @@ func Record(t *state.AssignedTask) string {
 	return string(text)
 }
 
-// recordIn returns the record in a container's labels. Containers of 0.4 have no Label, so it falls back to the
-// assigned task, and then to Docker's labels, which lack some fields.
+// recordIn returns the record in a container's labels. An engine may still store ended containers of 0.4 with their
+// logs, which have no Label. For those it falls back to the assigned task, and then to Docker's labels, which lack some
+// fields.
 func (c *Collector) recordIn(labels map[string]string) (r record) {
 	id := labels[state.LabelTask]
 	if json.Unmarshal([]byte(labels[Label]), &r) == nil && r.Source.Task == id {

@@ -100,10 +100,7 @@ func (s *Swarm) socket(node string) string { return filepath.Join(s.bed.Dir, nod
 // up starts a node, and waits until it is ready. Its tasks end when the bed is closed.
 func (s *Swarm) up(ctx context.Context, i int, in harness.Space, name, addr, token string) error {
 	args := []string{"up", "--data-dir", filepath.Join(s.bed.Dir, name), "--socket", s.socket(name), "--hostname", name,
-		"--listen-addr", addr}
-	if s.engine != Docker { // 0.1 has no such flag
-		args = append(args, "--runtime", string(s.engine))
-	}
+		"--listen-addr", addr, "--runtime", string(s.engine)}
 	if token != "" {
 		args = append(args, "--join", peers.AddrOne, "--token-file", "-")
 	}
@@ -131,8 +128,14 @@ func (s *Swarm) up(ctx context.Context, i int, in harness.Space, name, addr, tok
 		return fmt.Errorf("node %s: %w", name, err)
 	}
 	children, err := harness.Children(p.Pid)
-	s.Agents[i] = append(children, p.Pid)[0] // 0.1 has no parent process
-	return err
+	if err != nil {
+		return err
+	}
+	if len(children) == 0 {
+		return fmt.Errorf("node %s has no agent process", name)
+	}
+	s.Agents[i] = children[0]
+	return nil
 }
 
 // Task is the only task of a service.

@@ -36,8 +36,6 @@ type Support string
 // The values of Support.
 const (
 	Available Support = "available"
-	// OldSandbox is also what the empty value means.
-	OldSandbox Support = "old_sandbox"
 	// NetAdmin: the task may change its routes, and its firewall would see clients arrive on the loopback device.
 	NetAdmin Support = "net_admin"
 	// Standalone: the container is not a service's, and the engine may manage its namespace, too.

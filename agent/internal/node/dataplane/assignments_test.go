@@ -39,7 +39,7 @@ func newRecorded() *recorded {
 	return r
 }
 
-// A task must be on disk before it runs, and its packets must have a way before it starts.
+// A task must be on disk before it runs, and its packets must have a path before it starts.
 func TestAssignmentsOrder(t *testing.T) {
 	r := newRecorded()
 	a := sample(t).Assignments

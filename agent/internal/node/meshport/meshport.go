@@ -25,7 +25,7 @@ const (
 )
 
 // The limits that agent/discovery exports.
-const AnnounceConns, GossipConns = 4, 2
+const announceConns, gossipConns = 4, 2
 
 // limits holds, for each port, how many connections one node may have. For HTTP ports it also holds how long a
 // request's header may take, and how long an idle connection stays open.
@@ -34,8 +34,8 @@ var limits = map[uint16]struct {
 	header, idle time.Duration
 }{
 	Images:    {16, 5 * time.Second, 10 * time.Second},
-	Announce:  {conns: AnnounceConns},
-	Gossip:    {conns: GossipConns},
+	Announce:  {conns: announceConns},
+	Gossip:    {conns: gossipConns},
 	TaskProxy: {256, 10 * time.Second, 10 * time.Second},
 	Volumes:   {256, 10 * time.Second, 20 * time.Second},
 	PassedTLS: {conns: 1 << 16}, // as many as it has ports: the budget limits them

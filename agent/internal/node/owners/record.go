@@ -25,8 +25,8 @@ type Record struct {
 }
 
 // The attribute's value has the format of an entry of package snapshot, which is not imported because processes that
-// start early need this package. Version 0.3 wrote "v/f" as the entry's path, and uses the mode only for devices. Here
-// the path is "v/" followed by the file's real mode at the time of writing, which 0.3 can read as well.
+// start early need this package. The path is "v/" followed by the file's real mode at the time of writing. Stored
+// attributes of 0.3 have "v/f" instead, and a mode only for devices.
 
 // The numbers of an entry, after its path and its link.
 const (

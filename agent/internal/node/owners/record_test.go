@@ -8,7 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
-// released is the attribute as version 0.3 writes it.
+// released is the attribute as version 0.3 has stored it.
 func released(e snapshot.Entry) []byte {
 	e.Path = "v/f"
 	return snapshot.AppendEntry(nil, &e)
@@ -39,7 +39,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// What Parse accepts is written back unchanged, in a form that version 0.3 reads.
+// What Parse accepts is written back unchanged, as an entry of package snapshot.
 func FuzzParse(f *testing.F) {
 	f.Add(Record{Owner: Owner{1, 2}, Mode: 0o4755, Xattrs: []Xattr{{"a", "b"}}}.Encode(0o755))
 	f.Add(released(snapshot.Entry{Type: 'b', Mode: 0o600, UID: 70, Major: 8}))
@@ -53,7 +53,7 @@ func FuzzParse(f *testing.F) {
 		}
 		e, err := snapshot.ParseEntry(r.Encode(0o755))
 		if err != nil || (Owner{e.UID, e.GID}) != r.Owner || len(e.Xattrs) != len(r.Xattrs) {
-			t.Fatalf("version 0.3 reads %+v as %+v, %v", r, e, err)
+			t.Fatalf("package snapshot reads %+v as %+v, %v", r, e, err)
 		}
 	})
 }

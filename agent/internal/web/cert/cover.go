@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -19,7 +18,7 @@ func wildcardOf(v state.View, host string) string {
 	if !ok || first == "*" {
 		return ""
 	}
-	if dnszone.IsPrivate(host) || !feature.SharedWildcards.At(v.Level()) {
+	if dnszone.IsPrivate(host) {
 		return ""
 	}
 	return "*." + rest

@@ -1,7 +1,6 @@
 package cert
 
 import (
-	"cmp"
 	"testing"
 	"time"
 
@@ -69,7 +68,6 @@ func TestWhenAWildcardCovers(t *testing.T) {
 	for name, c := range map[string]struct {
 		wildcard, own *state.Certificate
 		change        func(*step)
-		level         int
 		want          string
 	}{
 		"issued":                      {wildcard: aged(1, nil), want: "nothing"},
@@ -79,7 +77,6 @@ func TestWhenAWildcardCovers(t *testing.T) {
 		"rate limit":                  {wildcard: &state.Certificate{Failure: limited}, want: "create"},
 		"renewal fails":               {wildcard: aged(74, twice), want: "nothing"},
 		"renewal has failed for long": {wildcard: aged(76, twice), want: "create"},
-		"beside 0.4":                  {wildcard: aged(1, nil), level: 4, want: "create"},
 		"from a secret": {
 			wildcard: aged(1, nil), change: func(s *step) { s.wildcard.Cert = "own" }, want: "create",
 		},
@@ -104,7 +101,7 @@ func TestWhenAWildcardCovers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			swarm := &fakeSwarm{T: t, store: state.New()}
-			swarm.put(&state.Cluster{ID: "swarm", Level: cmp.Or(c.level, state.Level)})
+			swarm.put(&state.Cluster{ID: "swarm"})
 			for host, stored := range map[string]*state.Certificate{wildcard: c.wildcard, preview: c.own} {
 				if stored != nil {
 					stored.Host = host

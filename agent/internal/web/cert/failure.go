@@ -61,7 +61,7 @@ func (a *attempt) fail(ctx context.Context, cause error) error {
 		}
 	}
 	_, validated := problem.Resource.(acme.Authorization)
-	if validated && a.settings.watch && !watched(a.certificate(a.Store.View())) {
+	if validated && !watched(a.certificate(a.Store.View())) {
 		a.lookup, _ = a.lookUp(ctx, a.host) // without one, any address counts as a change
 	}
 	a.Logger.Warn("no certificate", "host", a.host, "err", state.Clip(cause.Error(), 2*maxWords))
@@ -79,16 +79,16 @@ func (a *attempt) record(c *state.Certificate, cause error, now time.Time) {
 		c.Order = nil // the CA has answered, with no order
 	}
 	result := a.outcomeOf(c, cause)
-	result.storeIn(f, a.settings)
+	f.SetText(result.text)
+	f.Code = result.code
+	f.Validation = result.validation
 	switch result.code {
 	case codeRefused:
 		c.Order = nil
 	case codeValidationFailed:
 		c.Order = nil
 		c.Challenge = a.nextType(c.Challenge, f.Refusals)
-		if a.settings.watch {
-			a.countValidation(&f.Watch, now)
-		}
+		a.countValidation(&f.Watch, now)
 	}
 	if result.code == codeNoAnswer {
 		f.RetryAt = now.Add(outageBackoff.Pause(f.Outages))

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -86,7 +85,7 @@ func offerOf(v state.View, hosts map[string]state.Site) *offer {
 			o.pairs[c.Host] = pair{c.Chain, c.PrivateKey, crc64.Checksum(c.Chain, crc64.MakeTable(crc64.ECMA))}
 		}
 		isWaiting := c.Order != nil || c.Failure != nil
-		if isWaiting && feature.DomainChecks.At(v.Level()) {
+		if isWaiting {
 			o.Challenges[ownToken] = ownAnswer(v)
 		}
 		if c.Order != nil && c.Order.KeyAuthorization != "" && len(o.Challenges) < maxChallenges {

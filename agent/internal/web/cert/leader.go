@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -175,10 +174,6 @@ type settings struct {
 	bindingKey string
 	// private: the CA is the default one, and cannot reach the swarm.
 	private bool
-	// watch: the swarm's level allows for a state.NameWatch.
-	watch bool
-	// level is the swarm's. It decides how much of a state.Failure is stored.
-	level int
 	// dns is a digest of the DNS credential; "" without one.
 	dns string
 	// digest is a digest of all settings, to notice changes. It begins with ca, the digest of the CA's directory URL.
@@ -189,8 +184,6 @@ func settingsOf(v state.View, loopback bool) (s settings) {
 	labels := v.Cluster().Spec.Labels
 	s.ACMESettings, _ = state.ParseACMESettings(labels) // wrong ones fail at the CA
 	s.private = loopback && labels[state.LabelACMEDirectory] == ""
-	s.watch = feature.DomainChecks.At(v.Level())
-	s.level = v.Level()
 	secretID := ""
 	if secret := v.SecretByName(s.BindingSecret); secret != nil {
 		s.bindingKey, secretID = strings.TrimSpace(string(secret.Spec.Data)), secret.ID
@@ -209,9 +202,6 @@ func settingsOf(v state.View, loopback bool) (s settings) {
 // hostsOf returns the hosts with HTTPS, each with one of its sites: one with its own certificate, if there is any.
 func hostsOf(v state.View) map[string]state.Site {
 	hosts := map[string]state.Site{}
-	if !feature.Certificates.At(v.Level()) {
-		return hosts
-	}
 	for _, service := range v.Services() {
 		for _, site := range service.Sites() {
 			if !site.HTTP && hosts[site.Host].Cert == "" {

@@ -3,7 +3,6 @@ package cert
 import (
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -17,7 +16,7 @@ const (
 	codeNoAnswer reason.Code = "no-answer"
 )
 
-// These join the parts of a failed validation's text. They must not change, because leaders of 0.4 split it there.
+// These join the parts of a failed validation's text. validationFromText splits stored texts there.
 const says, earlier = "; the CA says: ", "; before that: "
 
 // outcome is how an attempt has failed.
@@ -26,14 +25,6 @@ type outcome struct {
 	text reason.Message
 	// validation is set with codeValidationFailed.
 	validation state.FailedValidation
-}
-
-// storeIn writes as much of the outcome into f as the swarm's level allows.
-func (o outcome) storeIn(f *state.Failure, s settings) {
-	f.SetText(o.text)
-	if feature.Reasons.At(s.level) {
-		f.Code, f.Validation = o.code, o.validation
-	}
 }
 
 // unmarked returns the words of a CA or a DNS provider as a message. Viewers see only the known phrases in them.
@@ -47,7 +38,7 @@ func validationOf(f *state.Failure) (state.FailedValidation, bool) {
 	return f.Validation, f.Code == codeValidationFailed
 }
 
-// validationFromText is validationOf for a failure that was stored without feature.Reasons. No other function of this
+// validationFromText is validationOf for stored data: failures up to format 4 have no code. No other function of this
 // package reads the words of a failure.
 func validationFromText(text string) (state.FailedValidation, bool) {
 	last, before, _ := strings.Cut(text, earlier)

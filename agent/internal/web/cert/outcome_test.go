@@ -16,36 +16,32 @@ func failedValidation(detail string) error {
 	return acme.Problem{Type: acme.ProblemTypeConnection, Detail: detail, Resource: acme.Authorization{}}
 }
 
-// TestOutcomeAtEachLevel: a failure has the same parts whether its code is stored or not, and across an upgrade.
-func TestOutcomeAtEachLevel(t *testing.T) {
+// TestStoredValidation: a failure has the same parts whether it was stored with its code or, up to format 4, without.
+func TestStoredValidation(t *testing.T) {
 	const closed = " is closed for the CA, or the name points elsewhere"
 	want := state.FailedValidation{
 		Advice: "port 443" + closed, Answer: "second", Earlier: "port 80" + closed + says + "first",
 	}
-	for name, levels := range map[string][2]int{
-		"below the level": {state.ReasonLevel - 1, state.ReasonLevel - 1},
-		"upgraded":        {state.ReasonLevel - 1, state.ReasonLevel},
-		"at the level":    {state.ReasonLevel, state.ReasonLevel},
-	} {
+	for name, withoutCode := range map[string]int{"both with a code": 0, "the first without": 1, "both without": 2} {
 		c := &state.Certificate{Challenge: acme.ChallengeTypeHTTP01}
 		for i, detail := range []string{"first", "second"} {
-			a := &attempt{settings: settings{level: levels[i]}}
-			a.record(c, failedValidation(detail), time.Now())
+			new(attempt).record(c, failedValidation(detail), time.Now())
+			if c.Failure.Code != codeValidationFailed || c.Failure.Reasons == "" {
+				t.Errorf("%s: stored %+v, want a code and a table", name, c.Failure)
+			}
+			if i < withoutCode {
+				c.Failure = &state.Failure{Text: c.Failure.Text, Refusals: c.Failure.Refusals}
+			}
 		}
-		f := c.Failure
-		if got, ok := validationOf(f); !ok || got != want {
+		if got, ok := validationOf(c.Failure); !ok || got != want {
 			t.Errorf("%s: got %+v, want %+v", name, got, want)
-		}
-		stored := f.Code != "" || f.Validation != (state.FailedValidation{}) || f.Reasons != ""
-		if stored != (levels[1] >= state.ReasonLevel) {
-			t.Errorf("%s: stored %+v", name, f)
 		}
 	}
 }
 
 // TestCodeOutranksText: words in an answer of the CA do not change what a failure with a code means.
 func TestCodeOutranksText(t *testing.T) {
-	a := &attempt{settings: settings{level: state.ReasonLevel}}
+	a := &attempt{}
 	c := &state.Certificate{}
 	const answer = "one" + earlier + "two"
 	a.record(c, failedValidation(answer), time.Now())
@@ -81,7 +77,7 @@ func TestFailureMarks(t *testing.T) {
 		"the CA does not answer: its own certificate is not trusted: name its root with " +
 			"`meshswarm swarm update --acme-ca`": x509.UnknownAuthorityError{},
 	} {
-		a := &attempt{settings: settings{level: state.ReasonLevel}}
+		a := &attempt{}
 		c := &state.Certificate{Challenge: acme.ChallengeTypeHTTP01}
 		a.record(c, cause, time.Now())
 		if got := publicPart(Explain(state.New().View(), c.Failure)); got != want {
@@ -90,30 +86,31 @@ func TestFailureMarks(t *testing.T) {
 	}
 }
 
-// TestGiveUpAtEachLevel: a lasting failure gets its table with the upgrade, and is written once at each level.
-func TestGiveUpAtEachLevel(t *testing.T) {
+// TestGiveUpOnce: a lasting failure is written once. One that was stored without a table gets it.
+func TestGiveUpOnce(t *testing.T) {
 	const text = "no public CA signs this name: use one in a domain of yours, or one that ends in .internal"
-	c := &state.Certificate{Host: shop}
-	c.Modified = 1
-	for _, at := range []struct {
-		level  int
-		public string
-	}{{state.ReasonLevel - 1, "…"}, {state.ReasonLevel, text}} {
-		store := state.New()
-		create := state.Op{Action: state.Create, Object: &state.Cluster{ID: "swarm", Level: at.level}}
-		if err := store.Apply(1, state.Batch{Ops: []state.Op{create}}); err != nil {
-			t.Fatal(err)
-		}
-		v := store.View()
-		s := step{view: v, settings: settingsOf(v, false), host: shop}
+	store := state.New()
+	create := state.Op{Action: state.Create, Object: &state.Cluster{ID: "swarm", Level: state.Level}}
+	if err := store.Apply(1, state.Batch{Ops: []state.Op{create}}); err != nil {
+		t.Fatal(err)
+	}
+	v := store.View()
+	s := step{view: v, settings: settingsOf(v, false), host: shop}
+
+	for name, stored := range map[string]*state.Failure{
+		"new":             nil,
+		"without a table": {Text: text, Settings: s.settings.digest},
+	} {
+		c := &state.Certificate{Host: shop, Failure: stored}
+		c.Modified = 1
 		if s.fromCA(c).op == nil {
-			t.Fatalf("level %d: the failure is not written", at.level)
+			t.Fatalf("%s: the failure is not written", name)
 		}
-		if got := publicPart(Explain(v, c.Failure)); got != at.public || c.Failure.Text != text {
-			t.Errorf("level %d: %q is public of %+v", at.level, got, c.Failure)
+		if got := publicPart(Explain(v, c.Failure)); got != text || c.Failure.Text != text {
+			t.Errorf("%s: %q is public of %+v", name, got, c.Failure)
 		}
 		if s.fromCA(c).op != nil {
-			t.Errorf("level %d: the failure is written again", at.level)
+			t.Errorf("%s: the failure is written again", name)
 		}
 	}
 }

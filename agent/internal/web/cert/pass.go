@@ -19,7 +19,7 @@ import (
 
 // A passed stream begins with eight bytes that identify the sender's process, the length of the client's address in one
 // byte, and that address in the binary form of netip.AddrPort. If the client is a task, its address is in the IPv6 form
-// with the zone taskZone, which older holders ignore.
+// with the zone taskZone.
 // A holder answers with one byte. The rest in both directions is the client's TLS.
 const (
 	// nextHolder is how long a holder has before the next one is asked, too. passTimeout limits the whole search.

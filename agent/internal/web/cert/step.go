@@ -129,7 +129,7 @@ func (s step) fromSwarm(c *state.Certificate) decision {
 	return write(c)
 }
 
-// giveUp records a failure that no further attempt would change. A failure from before feature.Reasons is written once
+// giveUp records a failure that no further attempt would change. A stored failure without a table is written once
 // more, with its table, because nothing else would replace it.
 func (s step) giveUp(c *state.Certificate, text reason.Message) decision {
 	f := &state.Failure{Settings: s.settings.digest}

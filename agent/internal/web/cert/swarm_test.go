@@ -61,7 +61,7 @@ type fakeSwarm struct {
 // newSwarm has no CA, and no node with a Keyring. Its leader connects to loopback addresses only.
 func newSwarm(t *testing.T) *fakeSwarm {
 	s := &fakeSwarm{T: t, store: state.New()}
-	s.put(&state.Cluster{ID: "swarm", Level: state.WebLevel})
+	s.put(&state.Cluster{ID: "swarm", Level: state.Level})
 	s.leader = NewLeader(LeaderConfig{Store: s.store, Propose: s.propose, Logger: quiet, Loopback: true,
 		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if !strings.HasPrefix(addr, "127.0.0.1:") {

@@ -96,7 +96,7 @@ func (i *internet) route(routes map[string]string) {
 	maps.Copy(i.routes, routes)
 }
 
-// connect restarts the leader at the latest level, in an internet with the zone example.org.
+// connect restarts the leader in an internet with the zone example.org.
 func (s *fakeSwarm) connect(records ...string) *internet {
 	i := &internet{zone: newNames(s.T, records...), cache: newNames(s.T, records...)}
 	i.routes = map[string]string{nameServer + ":53": i.zone.addr}
@@ -117,7 +117,6 @@ func (s *fakeSwarm) connect(records ...string) *internet {
 		return new(net.Dialer).DialContext(ctx, network, to)
 	}
 	s.stop()
-	edit(s, state.View.Cluster, func(c *state.Cluster) { c.Level = state.Level })
 	s.leader.Dial, s.leader.DialDNS, s.leader.resolver.Dial = dial, dial, dial
 	s.leader.watchEvery = 50 * time.Millisecond
 	s.lead()
@@ -190,7 +189,7 @@ func TestEarlyOrders(t *testing.T) {
 		"moves each hour": {func(n int) lookup { return lookup{addrs: fmt.Sprint(n / 180)} }, maxGuesses, 30},
 		"flaps":           {func(n int) lookup { return lookup{"a", n / 3 % 2} }, maxEarly, 30},
 	} {
-		a := &attempt{settings: settings{watch: true}, lookup: c.lookup(0)}
+		a := &attempt{lookup: c.lookup(0)}
 		cert, now := &state.Certificate{}, time.Now()
 		cause := acme.Problem{Type: acme.ProblemTypeConnection, Resource: acme.Authorization{}}
 		var seen []lookup

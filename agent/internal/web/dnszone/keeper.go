@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/storewait"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -52,7 +51,7 @@ func (k Keeper) Run(ctx context.Context) error {
 
 // isInUse reports whether the swarm has a DNS provider, or still has records from one.
 func isInUse(v state.View) bool {
-	if v.Cluster() == nil || !feature.DNSProvider.At(v.Level()) {
+	if v.Cluster() == nil {
 		return false
 	}
 	return v.DNSProvider().Secret != "" || v.Cluster().Records != nil
@@ -66,8 +65,6 @@ type host struct {
 	// since is when the leader first saw the host. aim is currentAim at the last update; "" before the first.
 	since time.Time
 	aim   string
-	// level is the swarm's at the last update.
-	level int
 }
 
 // setProblem gives the host a problem, and a command that helps, or "". Viewers see the whole command.
@@ -198,7 +195,6 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 	var outage error
 	for _, h := range due {
 		before[h] = h.HostRecords
-		h.level = v.Level()
 		h.HostRecords = state.HostRecords{Zone: h.Zone, Addresses: h.Addresses}
 		if before[h].Problem != "" && t.pause > firstRetry { // the name may be in another zone by now
 			h.Zone = ""

@@ -410,17 +410,11 @@ func publicPart(m reason.Message) (text string) {
 	return text
 }
 
-// TestProblemMarks: problems get their table with the upgrade, and cause no further write, not even by a new leader.
+// TestProblemMarks: problems are stored with their table, and cause no further write, not even by a new leader.
 func TestProblemMarks(t *testing.T) {
 	withEach(t, func(t *testing.T, dns *dnstest.Server) {
 		dns.Add(t, shop+". 3600 A 198.51.100.9", "www.example.org. CNAME example.net.")
 		s := newSwarm(t, dns, "a")
-		setLevel := func(level int) {
-			cluster := s.store.View().Cluster().Clone()
-			cluster.Level = level
-			s.put(cluster)
-		}
-		setLevel(state.ReasonLevel - 1)
 		public := map[string]string{
 			shop: "it has a record for … that the swarm has not made: delete it at the DNS provider, or, to hand the " +
 				"name over to this swarm, add the TXT record _meshswarm.shop.example.org with the value swarm=a",
@@ -429,14 +423,6 @@ func TestProblemMarks(t *testing.T) {
 		}
 		s.sites(shop, "www.example.org", "example.com")
 		s.pass(soon)
-		for host := range public {
-			if r := s.store.View().Cluster().Records[host]; r.Problem == "" || r.Reasons != "" {
-				t.Errorf("below the level, %s has %+v", host, r)
-			}
-		}
-
-		setLevel(state.ReasonLevel)
-		s.pass(lastRetry)
 		for host, want := range public {
 			r := s.store.View().Cluster().Records[host]
 			if got := publicPart(r.Reasons.Of(r.Problem)); got != want {
