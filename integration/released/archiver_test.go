@@ -40,7 +40,7 @@ func newArchiver(t *testing.T, f *releaseddatatest.DataDir) *archiver {
 // subtests build on each other.
 func TestReleasedArchiver(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachSelected(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
 		a := newArchiver(t, f)
 		a.node = start(t, f)
 		t.Run("kept logs", a.testKeptLogs)
@@ -62,10 +62,11 @@ func TestReleasedArchiver(t *testing.T) {
 // written.
 func TestReleasedVolumeBackup(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachSelected(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
 		f.NeedValidCertificate(t)
 		a := newArchiver(t, f)
 		a.node = replaceMachine(t, f, a.external, "archiver/outside.conf", "archiver", archiverAddr)
+		a.do(t, "image", "load", "--input", a.external.Path("small.tar"))
 		a.do(t, "image", "share", "released/small:1")
 		a.checkFirstRow(t, a.offSite)
 		a.do(t, "volume", "restore", "--all")

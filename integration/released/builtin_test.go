@@ -32,7 +32,7 @@ func TestMain(m *testing.M) { lab.Main(m) }
 func TestReleasedBuiltin(t *testing.T) {
 	skiptest.Program(t, "docker", "docker-cli")
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachSelected(t, "builtin", func(t *testing.T, f *releaseddatatest.DataDir) {
 		n := start(t, f)
 		t.Run("records", n.testRecords)
 		t.Run("images", n.testImages)

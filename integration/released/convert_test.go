@@ -18,7 +18,7 @@ import (
 func TestReleasedImagesConvert(t *testing.T) {
 	skiptest.Program(t, "docker", "docker-cli")
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachSelected(t, "builtin", func(t *testing.T, f *releaseddatatest.DataDir) {
 		n, dir := start(t, f), filepath.Join(f.Dir, "engine")
 		const list = "images --no-trunc --format {{.ID}},{{.Repository}}:{{.Tag}}"
 		want := n.docker(t, strings.Fields(list)...)

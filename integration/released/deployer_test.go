@@ -64,7 +64,7 @@ func newDeployer(t *testing.T, f *releaseddatatest.DataDir) *deployer {
 // The subtests build on each other.
 func TestReleasedDeployer(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachSelected(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
 		d := newDeployer(t, f)
 		backups := d.backups(t)
 		d.node = start(t, f)
@@ -84,10 +84,11 @@ func TestReleasedDeployer(t *testing.T) {
 // docs/guides/recovery.md.
 func TestReleasedBackup(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachSelected(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
 		f.NeedValidCertificate(t)
 		d := newDeployer(t, f)
 		d.node = replaceMachine(t, f, d.external, "project/outside.conf", "deployer", deployerAddr)
+		d.do(t, "image", "load", "--input", d.external.Path("small.tar"))
 		d.testHistory(t)
 		d.awaitEdition(t, "second")
 		d.do(t, "volume", "restore", "wiki_data")

@@ -37,7 +37,7 @@ type holder struct {
 // keeper stays off: the packages snapshot and cert open the keeper's files.
 func TestReleasedHolder(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "holder", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachSelected(t, "holder", func(t *testing.T, f *releaseddatatest.DataDir) {
 		h := &holder{external: f.External(t)}
 		serve(t, releaseddatatest.BucketAddr, h.external)
 		serve(t, "127.0.0.65:18090", http.HandlerFunc(h.receive))

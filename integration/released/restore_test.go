@@ -20,7 +20,7 @@ func restore(t *testing.T, external releaseddatatest.External, conf, dir string)
 }
 
 // replaceMachine empties the directory of the node lost, and starts a new node at its address from the state backup.
-// It restores no volume.
+// It restores no volume, and loads no image.
 func replaceMachine(
 	t *testing.T, f *releaseddatatest.DataDir, external releaseddatatest.External, conf, lost, addr string,
 ) *node {
@@ -31,7 +31,6 @@ func replaceMachine(
 	restore(t, external, conf, f.Dir)
 	n := up(t, f, "--runtime", "builtin", "--hostname", "restored", "--listen-addr", addr+":12377",
 		"--data-path-port", "14789", "--publish-addr", addr)
-	n.do(t, "image", "load", "--input", external.Path("small.tar"))
 	n.await(t, lost+" Down", "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
 	n.do(t, "node", "rm", "--force", lost)
 	return n

@@ -111,7 +111,8 @@ func present[K ~string, O any](t *testing.T, f *DataDir,
 	return now
 }
 
-// objects parses the lines of a snapshot, by kind and key. Lines without an object are its header and footer.
+// objects parses the lines of a state, by kind and key. Up to 0.5 it is a snapshot, whose header and footer have no
+// object.
 func objects(lines []byte) (map[string]object, error) {
 	out := map[string]object{}
 	for line := range bytes.Lines(lines) {

@@ -38,6 +38,12 @@ import (
 //	logs, requests   the kept logs of a removed stack and of a site, as the release printed them
 //	snapshot-id      a snapshot of the volume "pgdata", from before its two rows
 //	first.wal        the WAL that the release exported for first.time; second.wal is all of it
+//
+// Since 0.6, the directory crashed has what that node's swarm had:
+//
+//	outside.conf   a fourth store in the bucket, with images
+//	cafe/          the Compose project of the last deploy, in git; history is that of its stack
+//	preview.yaml   the Compose file of the confined deployer
 type External string
 
 // BucketAddr is the address of the S3 server in outside.conf.

@@ -7,7 +7,9 @@
 // Since 0.3 there are holder and keeper: a manager and its worker with volume snapshots, sites, a schedule, webhooks
 // and a build cache. Since 0.4 there is deployer: a manager with a stack's history, sent files, kept volumes, a DNS
 // credential, and backups in a bucket. Since 0.5 there is archiver: a manager with a user who is limited to stacks, an
-// unfinished deploy, seeded volumes, kept logs, PostgreSQL's WAL, and a backup of its volumes.
+// unfinished deploy, seeded volumes, kept logs, PostgreSQL's WAL, and a backup of its volumes. Since 0.6 there is
+// crashed: a manager that was killed, and so has entries in raft.tail. It has a device, an egress list, a deploy in
+// parts, a confined deployer, and a backup of its images.
 package releaseddatatest
 
 import (
@@ -24,6 +26,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
@@ -64,17 +67,45 @@ func Each(t *testing.T, test func(t *testing.T, f *DataDir)) {
 // EachNamed runs a test for the directory with this name, of each released version that has one.
 func EachNamed(t *testing.T, dirName string, test func(t *testing.T, f *DataDir)) {
 	t.Helper()
-	root := find(t)
-	packed, err := filepath.Glob(filepath.Join(root, "*", dirName+packedSuffix))
-	if err != nil || len(packed) == 0 {
-		t.Fatalf("no released data in %s: %v", root, err)
+	run(t, packedDirs(t, dirName), test)
+}
+
+// EachSelected is like EachNamed, for tests that take long. With skiptest.Once, it uses only the oldest and the newest
+// release that have the directory.
+func EachSelected(t *testing.T, dirName string, test func(t *testing.T, f *DataDir)) {
+	t.Helper()
+	packed := packedDirs(t, dirName)
+	if skiptest.Once() && len(packed) > 2 {
+		packed = []string{packed[0], packed[len(packed)-1]}
 	}
-	for _, path := range packed {
-		name, err := filepath.Rel(root, strings.TrimSuffix(path, packedSuffix))
+
+	run(t, packed, test)
+}
+
+// packedDirs returns the paths of the packed directories whose names match a pattern, the oldest release first.
+func packedDirs(t *testing.T, pattern string) (packed []string) {
+	t.Helper()
+	root := find(t)
+	for _, r := range releasedtest.Releases() {
+		paths, err := filepath.Glob(filepath.Join(root, r.Commit, pattern+packedSuffix))
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Run(filepath.ToSlash(name), func(t *testing.T) { test(t, open(t, path)) })
+		packed = append(packed, paths...)
+	}
+
+	if len(packed) == 0 {
+		t.Fatalf("no release in %s has a directory %s", root, pattern)
+	}
+	return packed
+}
+
+func run(t *testing.T, packed []string, test func(t *testing.T, f *DataDir)) {
+	t.Helper()
+	for _, path := range packed {
+		commit := filepath.Base(filepath.Dir(path))
+		name := strings.TrimSuffix(filepath.Base(path), packedSuffix)
+		t.Run(commit+"/"+name, func(t *testing.T) { test(t, open(t, path)) })
 	}
 }
 
@@ -82,7 +113,7 @@ func EachNamed(t *testing.T, dirName string, test func(t *testing.T, f *DataDir)
 const (
 	packedSuffix = ".tar.gz"
 	nodeSuffix   = ".node.jsonl"  // a line for each kind of file
-	stateSuffix  = ".state.jsonl" // a snapshot of the swarm's state; managers only
+	stateSuffix  = ".state.jsonl" // a line for each object of the swarm's state; managers only
 	accessSuffix = ".access"      // after a dot and the user's name
 )
 
