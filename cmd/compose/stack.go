@@ -61,10 +61,9 @@ type Service struct {
 	SitesAt map[string]string
 }
 
-// Conditions of a Dependency.
+// The conditions of a Dependency that the command treats specially.
 const (
 	Started   = "service_started"
-	Healthy   = "service_healthy"
 	Completed = "service_completed_successfully"
 )
 

@@ -44,7 +44,8 @@ func TestEgressListOutlivesDocker(t *testing.T) {
 	wantList := func(after, want string) {
 		t.Helper()
 		got := l.On(t, 1, "service", "inspect", "--format", `{{index .Spec.Labels "meshswarm.egress"}}`, "shop_web")
-		if got = strings.TrimSpace(got); got != want {
+		got = strings.TrimSpace(got)
+		if got != want {
 			t.Errorf("after %s, the list is %q, want %q", after, got, want)
 		}
 	}

@@ -176,18 +176,3 @@ func RecordOf(history []*state.Deploy) *state.StackRecord {
 	}
 	return history[len(history)-1].Record
 }
-
-// StackHas reports whether the stack of a service has a default, by its record.
-func StackHas(v state.View, spec *swarm.ServiceSpec, d *Default) bool {
-	stack := spec.Labels[state.LabelStack]
-	if stack == "" {
-		return false
-	}
-	record := RecordOf(v.Deploys(stack))
-	return record != nil && record.Defaults >= d.since
-}
-
-// LacksAdaptiveCopies reports whether a volume set is replicated with the defaults of a release before AdaptiveCopies.
-func LacksAdaptiveCopies(set *state.VolumeSet) bool {
-	return set.Policy.Active() && set.PolicyLevel < 5
-}

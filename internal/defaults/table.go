@@ -34,10 +34,6 @@ var (
 		Name: "project-paths", Effect: "the project's paths are mounted as in a first deploy",
 		since: 6,
 	}
-	AdaptiveCopies = &Default{
-		Name: "adaptive-copies", Effect: "snapshots adapt to their cost, and PostgreSQL's WAL is replicated",
-		since: 6,
-	}
 	Devices = &Default{
 		Name: "devices", Effect: "tasks get what their files list under devices, and run only on nodes that have it",
 		since: 6,

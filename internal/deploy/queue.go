@@ -96,7 +96,7 @@ func giveWay(history []*state.Deploy, sw *Swarm) (all Result) {
 		r.end()
 		all.Deploys = append(all.Deploys, r.d)
 	}
-	if newest.Unfinished() { // otherwise an older command carries it out
+	if newest.Unfinished() { // a stored entry without Run has nothing to run
 		all.Deploys = append(all.Deploys, heir.result().Deploys...)
 	}
 	return all

@@ -17,8 +17,8 @@ import (
 
 // Labels of volumes.
 const (
-	// LabelID is a random text that tells a volume from earlier and later ones with its name. Volumes that a node of
-	// 0.5 or older has created lack it.
+	// LabelID is a random text that tells a volume from earlier and later ones with its name. Stored volumes of 0.5 or
+	// older lack it.
 	LabelID = "meshswarm.volume-id"
 	// LabelFilled is on a volume whose files came from elsewhere: from another node, a snapshot or an archive.
 	LabelFilled = "meshswarm.filled"

@@ -81,12 +81,6 @@ func lackedDefaults(v state.View, last *state.Deploy) (lacks []string) {
 			lacks = append(lacks, d.Name)
 		}
 	}
-	for _, set := range v.VolumeSets() {
-		isUsed := slices.ContainsFunc(set.Users, func(u state.VolumeUser) bool { return deployed[u.Service] != nil })
-		if isUsed && defaults.LacksAdaptiveCopies(set) {
-			lacks = append(lacks, defaults.AdaptiveCopies.Name)
-		}
-	}
 	slices.Sort(lacks)
 	return slices.Compact(lacks)
 }

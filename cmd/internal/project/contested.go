@@ -14,7 +14,8 @@ import (
 )
 
 // A path is contested if it has a volume, and a deployed service binds a directory in its place. Usually Docker's
-// command has deployed the file, and the data is in the volume. But the service may have written to the directory since.
+// command has deployed the file, and the data is in the volume. But the service may have written to the directory
+// since.
 
 // Chooser asks the user a question, and returns one of the answers.
 type Chooser func(question string, answers ...string) (string, error)

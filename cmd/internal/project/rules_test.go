@@ -60,7 +60,8 @@ var rules = map[string]adaptation{
 		want: []string{"b: s_project/media[./ c.yml media/]@/m:ro;"}},
 	"omitted": {now: deploy{services: a(long(".", "omit")) + b("'.:/app'")}, want: []string{"a:;", "b: s_project["}},
 	"dropped by 0.4, and then omitted": {before: deploy{of04: true, services: withoutCode},
-		now:  deploy{files: "Dockerfile=COPY_._.", services: strings.Replace(builtIn, "'.:/app'", long(".", "omit"), 1)},
+		now: deploy{files: "Dockerfile=COPY_._.", services: "a: {build: ., image: i, volumes: " +
+			"[{type: bind, source: ., target: /app, x-mount: omit}]}"},
 		want: []string{"a:;"}},
 	"added to a service of 0.4 whose image lacks it": {before: deploy{of04: true, services: withoutCode},
 		now: deploy{files: "Dockerfile=FROM_x", services: builtIn}, want: []string{"a: s_project["}},

@@ -54,8 +54,8 @@ func (a *adapter) succeed(p *place, s *succession, uses []volumeUse) (secret str
 }
 
 // needsAnotherRound reports whether the deployed seed has files that were left alone, and would arrive now: what tasks
-// had written in their group is gone, or git tracks them. A stored seed of 0.5 waits for an edit, so that an upgrade restarts
-// nothing.
+// had written in their group is gone, or git tracks them. A stored seed of 0.5 waits for an edit, so that an upgrade
+// restarts nothing.
 func (s *succession) needsAnotherRound(c checkout.Changes) bool {
 	if _, isPartial := s.have.Changed[checkout.Top]; isPartial || !s.hasArrived() || !s.last.files.HasOrigins() {
 		return false
