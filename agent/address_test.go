@@ -40,7 +40,7 @@ func TestLeaveWhileWaitingForNetwork(t *testing.T) {
 		Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
 		t.Fatal(err)
 	}
-	d, err := newDaemon(cfg)
+	d, err := newDaemon(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

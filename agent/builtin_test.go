@@ -17,7 +17,7 @@ func TestEngineIsKept(t *testing.T) {
 	start := func(env, flag, want string) {
 		t.Helper()
 		t.Setenv(client.EnvOverrideHost, env)
-		d, err := newDaemon(config.Config{
+		d, err := newDaemon(t.Context(), config.Config{
 			DataDir: data, Socket: socket, Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: flag},
 		})
 		if err != nil {

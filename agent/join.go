@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -26,6 +27,12 @@ import (
 // is missing, and a *notYet if the caller should try again.
 func becomeMember(ctx context.Context, o *order) (*member, error) {
 	cfg := o.cfg
+	if o.unlock != nil {
+		if err := migrateDataDir(ctx, cfg, o.unlock); err != nil {
+			return nil, err
+		}
+	}
+
 	old, err := config.Load(cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -65,7 +72,16 @@ func becomeMember(ctx context.Context, o *order) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &member{settings: s, identity: created.Identity, creating: created, created: true}, nil
+
+	m := newMember(s, created.Identity)
+	m.creating = created
+	m.created = true
+	return m, nil
+}
+
+// newMember returns a node that has just created or joined a swarm.
+func newMember(s config.Settings, identity *secrets.Identity) *member {
+	return &member{Stored: config.Stored{Level: state.Oldest}, settings: s, identity: identity}
 }
 
 // notYet is the error of a member that cannot resume yet, because the machine lacks an address, or its clock is not
@@ -175,9 +191,12 @@ func joinSwarm(ctx context.Context, s config.Settings) (*member, error) {
 		return nil, err
 	}
 	others := slices.DeleteFunc(resp.Managers, func(addr string) bool { return addr == s.Join })
-	m := &member{settings: s, identity: identity}
+	m := newMember(s, identity)
 	m.Managers = append([]string{s.Join}, others...) // the manager that answered comes first
-	if s.AnyPort && resp.DataPathPort != 0 {         // only the answer says which port the swarm uses
+
+	proxy, _ := rpc.ProxyFromEnvironment()
+	err = checkSwarm(ctx, identity, proxy, m.Managers)
+	if err == nil && s.AnyPort && resp.DataPathPort != 0 { // only the answer says which port the swarm uses
 		m.settings.DataPathPort = resp.DataPathPort
 		err = m.settings.MeshAddrs()
 	}

@@ -24,7 +24,7 @@ func TestDowngradeIsRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = newDaemon(config.Config{
+		_, err = newDaemon(t.Context(), config.Config{
 			DataDir: dir, Socket: filepath.Join(t.TempDir(), "s"),
 			Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: "unix:///nowhere"},
 		})

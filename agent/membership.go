@@ -197,7 +197,7 @@ func (m *membership) buildSession() (err error) {
 		Trust:     m.session.trust,
 		Connected: m.session.setConnected,
 		Logger:    m.settings.Logger,
-		Level:     m.member.setLevel,
+		Level:     m.session.setLevel,
 		Watch:     m.facts.WatchSources,
 	})
 	return err

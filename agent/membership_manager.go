@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
 	"github.com/meshswarm/meshswarm/agent/internal/control/notify"
+	"github.com/meshswarm/meshswarm/agent/internal/migrate"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/secretdriver"
@@ -58,6 +59,7 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		ExternalCA:      cfssl.New(m.identity.get, s.Logger),
 		SecretDriver:    secretdriver.New(m.engine, s.Path(datadir.Plugins)).Secret,
 		ClusterVolumes:  m.clusterVolumes,
+		Migrate:         migrate.Swarm,
 		Logger:          s.Logger,
 		Registry:        r,
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/internal/migrate"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
@@ -51,7 +52,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		}
 	}
-	d, err := newDaemon(n.cfg)
+	d, err := newDaemon(ctx, n.cfg)
 	if err != nil {
 		return err
 	}
@@ -118,12 +119,15 @@ type order struct {
 var errNoSwarm = errors.New("this node is not part of a swarm")
 
 // newDaemon reads what an earlier start left on disk and constructs the parts of the process. Nothing runs yet.
-func newDaemon(cfg config.Config) (*daemon, error) {
+func newDaemon(ctx context.Context, cfg config.Config) (*daemon, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w: choose another with --data-dir", err)
 	}
 	old, whole, s, err := cfg.Complete()
 	if err != nil {
+		return nil, err
+	}
+	if err := migrateDataDir(ctx, cfg, nil); err != nil {
 		return nil, err
 	}
 	if err := datadir.CarryProxy(cfg.DataDir, cfg.NoSwarm && !datadir.IsMember(cfg.DataDir)); err != nil {
@@ -173,12 +177,21 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 func (d *daemon) serve(ctx context.Context) (err error) {
 	ctx, release := d.downAtShutdown(ctx)
 	defer release()
-	g, ctx := errgroup.WithContext(ctx)
+
 	if b := d.builtin; b != nil { // it ends after everything that uses it
 		if err := b.start(); err != nil {
 			return errors.Join(err, d.engine.Close())
 		}
 		defer func() { err = errors.Join(err, b.stop()) }()
+	}
+	if d.takeover == nil { // a live upgrade is refused while there are any
+		if err := migrate.StopOldContainers(ctx, d.cfg.DataDir, d.engine, d.cfg.Logger); err != nil {
+			return errors.Join(err, d.engine.Close())
+		}
+	}
+
+	g, ctx := errgroup.WithContext(ctx)
+	if b := d.builtin; b != nil {
 		g.Go(func() error { return b.watch(ctx) })
 		g.Go(func() error { d.restartNoted(ctx); return nil })
 	}

@@ -21,7 +21,7 @@ import (
 func TestReleasedMetrics(t *testing.T) {
 	dir := t.TempDir()
 	all := &everyMetric{Registry: prometheus.NewRegistry()}
-	d, err := newDaemon(config.Config{
+	d, err := newDaemon(t.Context(), config.Config{
 		DataDir: dir, Socket: filepath.Join(dir, "s"), Registry: all,
 		Flags: config.Flags{DockerHost: "unix://" + filepath.Join(dir, "engine"), ListenAddr: "127.0.0.42"},
 	})

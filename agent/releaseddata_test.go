@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -35,8 +36,18 @@ func TestReleasedData(t *testing.T) {
 		}
 		seal := compareFiles(t, f)
 		f.NeedValidCertificate(t)
+		before := loadStored(t, f)
 		runReleased(t, f)
+
+		after := loadStored(t, f)
+		if after.Level < state.Oldest {
+			t.Errorf("the directory has level %d, so an old program would still start with it", after.Level)
+		}
 		if !f.Manager {
+			after.Level = before.Level
+			if err := after.Save(f.Dir); err != nil {
+				t.Fatal(err)
+			}
 			compareFiles(t, f) // it has heard of nothing new
 			return
 		}
@@ -45,7 +56,35 @@ func TestReleasedData(t *testing.T) {
 			t.Fatalf("the state after a run: %v, damage %v", err, found.Damage)
 		}
 		releaseddatatest.CompareSpecs(t, f, found.Store.View().ByIDPrefix)
+		checkMigrated(t, found.Store.View())
 	})
+}
+
+func loadStored(t *testing.T, f *releaseddatatest.DataDir) config.Stored {
+	t.Helper()
+	stored, err := config.Load(f.Dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return stored
+}
+
+// checkMigrated checks the state of a manager that has led while all other nodes were down.
+func checkMigrated(t *testing.T, v state.View) {
+	t.Helper()
+	if level := v.Cluster().Level; level < state.Oldest {
+		t.Errorf("the swarm has stored level %d", level)
+	}
+	for _, d := range v.Deploys("") {
+		if d.Run == nil && d.Outcome == "" {
+			t.Errorf("the deploy %s has no outcome", d.Key())
+		}
+	}
+	for _, set := range v.VolumeSets() {
+		if set.Policy.Active() && set.PolicyLevel < state.Oldest {
+			t.Errorf("the volumes %q have the defaults of level %d", set.Volumes, set.PolicyLevel)
+		}
+	}
 }
 
 // compareFiles compares the node's identity and assignments, and returns the sealer of its files.
@@ -64,11 +103,7 @@ func compareFiles(t *testing.T, f *releaseddatatest.DataDir) *secrets.Sealer {
 		"Trusts": id.Trusts(),
 		"Issued": id.Issued(), "Expiry": id.Expiry(), "StorageKeys": id.StorageKeys(), "Lock": id.Lock(),
 	})
-	m, err := config.Load(f.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.Compare(t, "membership", m)
+	f.Compare(t, "membership", loadStored(t, f))
 	a, err := datadir.LoadAssignments(f.Dir, seal)
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +152,7 @@ func runReleased(t *testing.T, f *releaseddatatest.DataDir) {
 		t.Fatal(err)
 	}
 	ready := make(chan config.Info, 1)
-	d, err := newDaemon(config.Config{
+	d, err := newDaemon(t.Context(), config.Config{
 		DataDir: f.Dir, Socket: filepath.Join(dir, "s"), NoSwarm: true, Ready: func(i config.Info) { ready <- i },
 		Flags: config.Flags{
 			DockerHost: "unix://" + filepath.Join(dir, "engine"),

@@ -26,22 +26,13 @@ import (
 // Backup is the header of a backup, which can be read without the passphrase.
 type Backup = backup.Header
 
-// BackupKey seals one backup.
-type BackupKey = backup.Key
-
-// NewBackupKey derives the key of one backup from a passphrase.
-func NewBackupKey(passphrase []byte) (BackupKey, error) { return backup.NewKey(passphrase) }
-
 // Restore makes dataDir the only manager of a swarm with the state of a backup: a new node, which the next start runs.
 // It refuses a directory that belongs to a swarm already. Until it has succeeded, the directory belongs to none.
-func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func() ([]byte, error)) (Backup, error) {
-	return RestoreFrom(ctx, dataDir, in, nil, passphrase)
-}
-
-// RestoreFrom is like Restore for a backup from an off-site store, whose description is in storeFile. If the backups
+//
+// For a backup from an off-site store, storeFile has that store's description, and is otherwise nil. If the backups
 // include volumes or images, the restored swarm reads them with that description, because its address and credentials
 // may be newer than those in the backup.
-func RestoreFrom(
+func Restore(
 	ctx context.Context, dataDir string, in io.Reader, storeFile []byte, passphrase func() ([]byte, error),
 ) (Backup, error) {
 	archive, about, err := backup.Open(in)
@@ -146,7 +137,7 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store, stor
 	}, store); err != nil {
 		return err
 	}
-	if err := (config.Stored{RaftMember: true}).Save(dataDir); err != nil {
+	if err := (config.Stored{RaftMember: true, Level: store.View().Level()}).Save(dataDir); err != nil {
 		return err
 	}
 	return identity.Save(filepath.Join(dataDir, datadir.Certs))

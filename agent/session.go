@@ -38,6 +38,8 @@ type leaderSession struct {
 	supervisor  *manager.Supervisor
 
 	connected atomic.Bool
+	// end makes run return an error. Only what the session calls may use it.
+	end context.CancelCauseFunc
 	// removed is closed when the node learns that it was removed from the swarm, or is a clone. why holds the reason by
 	// then.
 	removed chan struct{}
@@ -48,7 +50,15 @@ type leaderSession struct {
 // its tasks and closes its published ports. Its socket stays open, so that `meshswarm` can show the reason and make the
 // node leave.
 func (s *leaderSession) run(ctx context.Context) error {
-	err := s.Run(ctx)
+	session, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	s.end = end
+
+	err := s.Run(session)
+	if cause := context.Cause(session); errors.Is(cause, state.ErrOldSwarm) {
+		return cause
+	}
+
 	what, endManager := "this node was removed from the swarm", s.supervisor.Disable
 	if errors.Is(err, dispatch.ErrClone) { // the other node may be the clone, so a manager keeps its state
 		what, endManager = "the swarm refuses this node", func() error { s.supervisor.Suspend(); return nil }
@@ -72,6 +82,16 @@ func (s *leaderSession) setConnected(addr string) {
 	if s.connected.Swap(addr != "") != (addr != "") {
 		s.relays.Check()
 	}
+}
+
+// setLevel records the swarm's level, which the leader has sent. An old leader ends the node. It can only be one that
+// did not answer when the node converted its directory.
+func (s *leaderSession) setLevel(level int) {
+	if level < state.Oldest {
+		s.end(state.ErrOldSwarm)
+		return
+	}
+	s.member.setLevel(level)
 }
 
 // trust stores the root CAs that the leader has sent. If that fails, it requests a renewal of the certificate, which

@@ -9,12 +9,11 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// With feature.Journals, a snapshot's content is compressed after its first line. That line has the level, so an older
-// program still recognizes a snapshot that is too new for it.
+// A snapshot's content is compressed after its first line. That line has the level, so a program recognizes a snapshot
+// that is too new for it. Snapshots below level 6 are not compressed.
 const (
 	zstdMagic  = "\x28\xb5\x2f\xfd"
 	zstdWindow = 256 << 10
@@ -22,17 +21,13 @@ const (
 
 // persist writes a snapshot's content, and returns its size before compression.
 func persist(v state.View, to io.Writer) (size int64, err error) {
-	out := &counter{Writer: to}
-	if !feature.Journals.At(v.Level()) {
-		err = v.Snapshot(out)
-		return out.n, err
-	}
 	rest, err := zstd.NewWriter(to, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 		zstd.WithWindowSize(zstdWindow), zstd.WithLowerEncoderMem(true))
 	if err != nil {
 		return 0, err
 	}
-	out.Writer = &lineSplitter{first: to, rest: rest}
+
+	out := &counter{Writer: &lineSplitter{first: to, rest: rest}}
 	err = errors.Join(v.Snapshot(out), rest.Close())
 	return out.n, err
 }

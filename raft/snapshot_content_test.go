@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,33 +20,33 @@ func clusterAt(level int) state.Batch {
 	return state.Batch{Ops: []state.Op{{Action: state.Create, Object: c}}}
 }
 
-// Snapshots are compressed once all managers can read that. Their first line never is.
+// Snapshots are compressed, apart from their first line. Those that earlier releases have stored are plain.
 func TestSnapshotContent(t *testing.T) {
-	for _, level := range []int{feature.Journals.Level() - 1, feature.Journals.Level()} {
-		store := state.New()
-		noError(t, store.Apply(1, clusterAt(level)))
-		for i := range uint64(500) {
-			noError(t, store.Apply(i+2, nodeBatch(fmt.Sprint("n", i))))
-		}
-		var plain, stored, read bytes.Buffer
-		noError(t, store.View().Snapshot(&plain))
-		size, err := persist(store.View(), &stored)
-		noError(t, err)
-		head, _, _ := bytes.Cut(plain.Bytes(), []byte("\n"))
-		isRight := bytes.Equal(stored.Bytes(), plain.Bytes())
-		if feature.Journals.At(level) {
-			isRight = bytes.HasPrefix(stored.Bytes(), head) && stored.Len() < plain.Len()/compression
-		}
-		if !isRight || size != int64(plain.Len()) {
-			t.Errorf("level %d: %d bytes are counted as %d, and stored in %d", level, plain.Len(), size, stored.Len())
-		}
-		noError(t, restore(state.New(), bytes.NewReader(stored.Bytes()), &read))
+	store := state.New()
+	noError(t, store.Apply(1, clusterAt(state.Level)))
+	for i := range uint64(500) {
+		noError(t, store.Apply(i+2, nodeBatch(fmt.Sprint("n", i))))
+	}
+
+	var plain, compressed bytes.Buffer
+	noError(t, store.View().Snapshot(&plain))
+	size, err := persist(store.View(), &compressed)
+	noError(t, err)
+	head, _, _ := bytes.Cut(plain.Bytes(), []byte("\n"))
+	isCompressed := bytes.HasPrefix(compressed.Bytes(), head) && compressed.Len() < plain.Len()/compression
+	if !isCompressed || size != int64(plain.Len()) {
+		t.Errorf("%d bytes are counted as %d, and stored in %d", plain.Len(), size, compressed.Len())
+	}
+
+	for form, stored := range map[string][]byte{"plain": plain.Bytes(), "compressed": compressed.Bytes()} {
+		var read bytes.Buffer
+		noError(t, restore(state.New(), bytes.NewReader(stored), &read))
 		if !bytes.Equal(read.Bytes(), plain.Bytes()) {
-			t.Errorf("level %d: the content has changed", level)
+			t.Errorf("%s: the content has changed", form)
 		}
-		for _, end := range []int{0, len(head), len(head) + 3, stored.Len() / 2, stored.Len() - 8} {
-			if restore(state.New(), bytes.NewReader(stored.Bytes()[:end]), io.Discard) == nil {
-				t.Errorf("level %d: the first %d bytes were accepted", level, end)
+		for _, end := range []int{0, len(head), len(head) + 3, len(stored) / 2, len(stored) - 8} {
+			if restore(state.New(), bytes.NewReader(stored[:end]), io.Discard) == nil {
+				t.Errorf("%s: the first %d bytes were accepted", form, end)
 			}
 		}
 	}

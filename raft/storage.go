@@ -14,8 +14,6 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
-
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 const (
@@ -222,7 +220,7 @@ func (r *Raft) open() (*openStorage, error) {
 		return nil, err
 	}
 	d.store.beforeWrite = r.cfg.BeforeWrite
-	d.tail.isAllowed = func() bool { return feature.Journals.At(r.cfg.Store.View().Level()) }
+	d.tail.isEnabled = true
 	d.log.spare = func(index uint64, damage error) bool {
 		// A leader reads such entries only for followers, and sends the snapshot if one is missing.
 		node := d.agreed.Load()

@@ -38,8 +38,8 @@ type tailLog struct {
 	older  hraft.LogStore
 	stable hraft.StableStore
 	path   string
-	// isAllowed reports whether the file may be used: older programs would ignore it. nil means that it may not.
-	isAllowed func() bool
+	// isEnabled lets new entries go to the file. It is set only while raft runs, not for a repair.
+	isEnabled bool
 
 	// writing is held during a change, and guards the next three fields.
 	writing  sync.Mutex
@@ -107,7 +107,8 @@ func (t *tailLog) close() error {
 
 func (t *tailLog) closeLocked() error {
 	f := t.file
-	t.file, t.isAllowed = nil, nil
+	t.file = nil
+	t.isEnabled = false
 	if f == nil {
 		return nil
 	}
@@ -216,9 +217,9 @@ func (t *tailLog) appendLocked(record []byte, last uint64) error {
 	return err
 }
 
-// openLocked begins to use the file, if that is allowed. If it cannot be created, the log continues in bbolt alone.
+// openLocked begins to use the file, if it is enabled. If it cannot be created, the log continues in bbolt alone.
 func (t *tailLog) openLocked() error {
-	if t.file != nil || t.isAllowed == nil || !t.isAllowed() || time.Now().Before(t.createAt) {
+	if t.file != nil || !t.isEnabled || time.Now().Before(t.createAt) {
 		return nil
 	}
 	t.createAt = time.Now().Add(createPause)

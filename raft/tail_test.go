@@ -105,15 +105,13 @@ func noError(t fataler, err error) {
 	}
 }
 
-func always() bool { return true }
-
 // startTail opens a log as a manager's start does.
 func startTail(t fataler, b *fakeBolt, dir string) *tailLog {
 	t.Helper()
 	l := newTailLog(b, b, dir)
 	noError(t, l.load())
 	noError(t, l.retire())
-	l.isAllowed = always
+	l.isEnabled = true
 	return l
 }
 
@@ -276,16 +274,16 @@ func TestTailSparesBolt(t *testing.T) {
 	const entries = 100
 	for _, c := range []struct {
 		name, dir   string
-		allowed     bool
+		isEnabled   bool
 		least, most int
 	}{
-		{"allowed", t.TempDir(), true, 1, entries / 10},
-		{"an older swarm", t.TempDir(), false, entries, entries},
+		{"enabled", t.TempDir(), true, 1, entries / 10},
+		{"a repair", t.TempDir(), false, entries, entries},
 		{"no file can be created", filepath.Join(t.TempDir(), "missing"), true, entries, entries + 1},
 	} {
 		b := newFakeBolt()
 		l := startTail(t, b, c.dir)
-		l.isAllowed = func() bool { return c.allowed }
+		l.isEnabled = c.isEnabled
 		for i := range uint64(entries) {
 			noError(t, l.StoreLog(entryOf(i+1, 1, 1500)))
 		}
@@ -306,7 +304,7 @@ func TestTailAfterKill(t *testing.T) {
 	}
 	dir, want := t.TempDir(), entryOf(1, 0, 100)
 	d := open(dir)
-	d.tail.isAllowed = always
+	d.tail.isEnabled = true
 	noError(t, d.log.StoreLog(want))
 	if last, _ := d.db.LastIndex(); last != 0 {
 		t.Fatal("the entry is not in the tail")
@@ -330,7 +328,7 @@ func TestDamagedTailAfterSnapshot(t *testing.T) {
 	d, err := openDisk(dir, plainSealer{}, nil, logger)
 	noError(t, err)
 	defer func() { noError(t, d.close()) }()
-	d.tail.isAllowed = always
+	d.tail.isEnabled = true
 	for i := range uint64(3) {
 		noError(t, d.log.StoreLog(entryOf(i+1, 0, 100)))
 	}

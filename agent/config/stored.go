@@ -134,7 +134,7 @@ func (c Config) Complete() (old Stored, whole Config, s Settings, err error) {
 		err = whole.chooseEngine(c.Flags)
 	}
 	if whole.OCIRuntime == state.GVisor {
-		whole.OCIRuntime = RuntimeBuiltin // the name that 0.2 knows
+		whole.OCIRuntime = RuntimeBuiltin // its stored name
 	}
 	return old, whole, s, err
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -207,6 +208,7 @@ func (c callers) call(t *testing.T, addr, pattern string) error {
 	if err != nil {
 		t.Fatal(err)
 	}
+	req.Header.Set("Meshswarm-Level", strconv.Itoa(state.Level))
 	resp, err := rt.RoundTrip(req)
 	if err != nil {
 		return err

@@ -14,7 +14,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/sched/assign"
@@ -68,7 +67,7 @@ type disconnectRequest struct {
 	NetworkID string `json:"NetworkID"`
 }
 
-// Disconnect takes one network away from the task of a container. Managers of 0.2 do not know the request.
+// Disconnect takes one network away from the task of a container.
 func (c Client) Disconnect(ctx context.Context, taskID, networkID string) error {
 	return c.call(ctx, rpc.PathDisconnect, disconnectRequest{taskID, networkID}, nil)
 }
@@ -112,9 +111,6 @@ func (c *Cluster) serveDisconnect(ctx context.Context, node string, r *http.Requ
 	var req disconnectRequest
 	if err := rpc.ReadJSON(r, &req); err != nil {
 		return nil, err
-	}
-	if !feature.Disconnects.At(c.store.View().Level()) {
-		return nil, refused("not all nodes have been upgraded")
 	}
 	return struct{}{}, c.changeAttachment(ctx, node, req.TaskID, func(t *state.Task) {
 		t.Networks = slices.DeleteFunc(t.Networks,

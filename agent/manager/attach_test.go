@@ -224,15 +224,6 @@ func TestDisconnect(t *testing.T) {
 			_, err = m.serveDisconnect(t.Context(), node, httptest.NewRequest("POST", rpc.PathDisconnect, body))
 			return len(m.store.View().Task(id).Networks), err
 		}
-		if n, err := disconnect("n1"); n != 1 || err == nil {
-			t.Errorf("below level 3: %d networks, %v", n, err)
-		}
-		c := m.store.View().Cluster().Clone()
-		c.Level = 3
-		raise := state.Op{Action: state.Update, Object: c, Expected: c.Version.Index}
-		if err := m.commit(t.Context(), raise); err != nil {
-			t.Fatal(err)
-		}
 		if n, _ := disconnect("n2"); n != 1 {
 			t.Error("another node took the network away")
 		}

@@ -104,6 +104,7 @@ func (s *NewSwarm) Batch(now time.Time) (state.Batch, error) {
 	}
 	cluster := &state.Cluster{
 		ID:              s.swarmID,
+		Level:           state.Level,
 		Spec:            s.Spec,
 		RootCert:        s.authority.CertPEM(),
 		RootKey:         key,

@@ -192,14 +192,19 @@ func (c *Cluster) keepLevel(ctx context.Context) error {
 	}, c.raiseLevel)
 }
 
+// commonLevel returns the highest level, up to limit, that all nodes support.
+func commonLevel(v state.View, limit int) int {
+	for _, n := range v.Nodes() {
+		limit = min(limit, state.ProgramOf(n.Description).Level)
+	}
+	return limit
+}
+
 // raiseLevel raises the swarm's level to the highest that all nodes support, and reports whether it has to be called
 // again.
 func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 	view := c.store.View()
-	old, known := view.Cluster(), state.Level
-	for _, n := range view.Nodes() {
-		known = min(known, state.ProgramOf(n.Description).Level)
-	}
+	old, known := view.Cluster(), commonLevel(view, state.Level)
 	if old == nil || known <= view.Level() {
 		return false
 	}

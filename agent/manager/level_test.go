@@ -1,54 +1,39 @@
 package manager
 
 import (
-	"context"
-	"fmt"
 	"testing"
-	"time"
+
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The swarm's level rises when the last node runs a program that knows it, or is gone; not before, also not for nodes
-// that are down.
+// The swarm's level rises when the last node runs a program that knows it, or is gone. Nodes that are down count.
 func TestLevelRises(t *testing.T) {
-	t.Parallel()
-	c := newTestManagers(t, 3)
-	m := c.leader()
-	change := func(ops ...state.Op) {
-		t.Helper()
-		if _, err := m.raft.Propose(t.Context(), state.Batch{Time: time.Now(), Ops: ops}); err != nil {
+	const next = state.Level + 1
+	node := func(id string, level int, is swarm.NodeState) state.Op {
+		n := &state.Node{ID: id, Status: swarm.NodeStatus{State: is}}
+		state.SetProgram(&n.Description, state.Program{Level: level})
+		return state.Op{Action: state.Create, Object: n}
+	}
+	upgraded := node("a", next, swarm.NodeStateReady)
+
+	for _, c := range []struct {
+		name        string
+		nodes       []state.Op
+		limit, want int
+	}{
+		{"all are upgraded", []state.Op{upgraded}, next, next},
+		{"the leader is not", []state.Op{upgraded}, state.Level, state.Level},
+		{"one is not", []state.Op{upgraded, node("b", state.Level, swarm.NodeStateReady)}, next, state.Level},
+		{"one is down", []state.Op{upgraded, node("b", state.Level, swarm.NodeStateDown)}, next, state.Level},
+	} {
+		store := state.New()
+		if err := store.Apply(1, state.Batch{Ops: c.nodes}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	upgrade := func(id string) {
-		t.Helper()
-		old := m.store.View().Node(id)
-		n := old.Clone()
-		state.SetProgram(&n.Description, state.Program{Version: "v0.2.0", Level: state.Level})
-		change(state.Op{Action: state.Update, Object: n, Expected: old.Modified})
-	}
-	upgrade("node1")
-	if m.raiseLevel(t.Context()) || m.store.View().Level() != 1 {
-		t.Error("the level rises while two nodes run an older program")
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- m.keepLevel(ctx) }()
-	upgrade("node2")
-	if level := m.store.View().Level(); level != 1 {
-		t.Errorf("level %d while one node runs an older program", level)
-	}
-	node3 := m.store.View().Node("node3")
-	change(state.Op{Action: state.Delete, Object: node3, Expected: node3.Modified})
-	c.eventually("the level", func() error {
-		if level := m.store.View().Level(); level != state.Level {
-			return fmt.Errorf("it is %d", level)
+		if got := commonLevel(store.View(), c.limit); got != c.want {
+			t.Errorf("%s: level %d, want %d", c.name, got, c.want)
 		}
-		return nil
-	})
-	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
 	}
 }

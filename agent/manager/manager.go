@@ -66,8 +66,10 @@ type Config struct {
 	SecretDriver dispatch.SecretDriver
 	// ClusterVolumes attaches cluster volumes to nodes, while this manager leads.
 	ClusterVolumes ClusterVolumes
-	Logger         *slog.Logger
-	Registry       prometheus.Registerer
+	// Migrate converts the objects that earlier releases have stored (migrate.Swarm). It may be nil.
+	Migrate  func(context.Context, *state.Store, func(context.Context, state.Batch) (uint64, error)) error
+	Logger   *slog.Logger
+	Registry prometheus.Registerer
 
 	// A swarm in one process replaces the network, the clock and the disk. All three are nil on a real machine.
 	ListenControl func(addr string) (net.Listener, error) // instead of rpc.Listen
@@ -315,6 +317,8 @@ func (m *Manager) leadTerm(ctx context.Context, term uint64) error {
 			return err
 		}
 	}
+	m.migrate(ctx)
+
 	m.relay.SetLeading(true)
 	defer m.relay.SetLeading(false)
 	g, ctx := errgroup.WithContext(ctx)
@@ -341,6 +345,16 @@ func (m *Manager) leadTerm(ctx context.Context, term uint64) error {
 		g.Go(func() error { return loop(ctx) })
 	}
 	return g.Wait()
+}
+
+// migrate converts old objects. One that cannot be written does not keep the swarm from having a leader.
+func (m *Manager) migrate(ctx context.Context) {
+	if m.Migrate == nil {
+		return
+	}
+	if err := m.Migrate(ctx, m.store, m.raft.Propose); err != nil && ctx.Err() == nil {
+		m.Logger.Error("convert what an earlier release has stored; the next leader tries again", "err", err)
+	}
 }
 
 // createCluster writes the swarm's first log entry, and only then makes this node a member on disk: a start that ends

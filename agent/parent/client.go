@@ -1,6 +1,7 @@
 package parent
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -40,8 +41,9 @@ type Event struct {
 	Failure string
 }
 
-// Connect returns the connection to the parent, nil if this process is no agent. It can be called once.
-func Connect() (*Client, error) {
+// Connect returns the connection to the parent, nil if this process is no agent. It can be called once. An agent that
+// is to take over from another first calls check, whose error ends the upgrade before the old agent has noticed it.
+func Connect(check func() error) (*Client, error) {
 	if !isAgent {
 		return nil, nil
 	}
@@ -61,9 +63,14 @@ func Connect() (*Client, error) {
 		Events:      make(chan Event, 16),
 		conn:        conn,
 	}
-	if c.Next {
-		c.say(message{Kind: kindStarted})
+	if !c.Next {
+		return c, nil
 	}
+
+	if err := check(); err != nil {
+		return nil, errors.Join(err, conn.Send(message{Kind: kindFailed, Text: err.Error()}))
+	}
+	c.say(message{Kind: kindStarted})
 	return c, nil
 }
 

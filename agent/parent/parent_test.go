@@ -52,9 +52,14 @@ func runAgent(version string) {
 	if version == "broken" {
 		os.Exit(3)
 	}
-	c, err := Connect()
+	c, err := Connect(func() error {
+		if version == "refusing" {
+			return errors.New("too old")
+		}
+		return nil
+	})
 	if err != nil {
-		panic(err)
+		os.Exit(1)
 	}
 	go c.Listen(func() {
 		say("stops")
@@ -247,8 +252,9 @@ func TestUpgradeInstalls(t *testing.T) {
 func TestUpgradeGoesBack(t *testing.T) {
 	t.Parallel()
 	for version, lines := range map[string][]string{
-		"broken":  {"old outcome: the new agent has ended with exit code 3"},
-		"hanging": {"hanging takes over from old", "old takes over from old", "old outcome: the new agent hangs"},
+		"broken":   {"old outcome: the new agent has ended with exit code 3"},
+		"refusing": {"old outcome: the new agent has failed: too old"},
+		"hanging":  {"hanging takes over from old", "old takes over from old", "old outcome: the new agent hangs"},
 		// It still works, so its connections are taken over, too.
 		"sick": {"sick takes over from old", "old takes over from sick",
 			"old outcome: the new agent is not healthy in time: no leader"},

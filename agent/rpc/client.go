@@ -51,6 +51,8 @@ type Client struct {
 	cfg         ClientConfig
 	shortFrames *rate.Limiter
 	wrongPeers  wrongPeers
+	// oldManagers has the addresses at which the last raft stream has failed with ErrOldManager.
+	oldManagers sync.Map
 
 	mu        sync.Mutex
 	identity  *secrets.Identity // of transport
@@ -71,9 +73,6 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 // dial opens a verified connection.
 func (c *Client) dial(ctx context.Context, addr, proto string) (net.Conn, error) {
 	cfg := c.cfg.Identity().ClientTLS(proto)
-	if proto == ProtoRaft {
-		cfg.NextProtos = []string{protoRaftRepeats, ProtoRaft}
-	}
 	cfg.DynamicRecordSizingDisabled = proto == ProtoRelay
 	tc, err := c.wrongPeers.dialTLS(ctx, c.dialTCP, addr, cfg)
 	if err != nil {
@@ -124,16 +123,18 @@ func dialTLS(ctx context.Context, dial dialFunc, addr string, cfg *tls.Config) (
 	tc := tls.Client(raw, cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
-		return nil, fmt.Errorf("dial %s: %w", addr, explainHandshake(err))
+		return nil, fmt.Errorf("dial %s: %w", addr, explainHandshake(err, cfg))
 	}
 	return tc, nil
 }
 
 // explainHandshake adds to the error of a failed handshake what the user can do.
-func explainHandshake(err error) error {
+func explainHandshake(err error, cfg *tls.Config) error {
 	var record tls.RecordHeaderError
 	var refusal *net.OpError // another program's TLS server, or the API's port
 	switch {
+	case slices.Contains(cfg.NextProtos, ProtoRaft) && lacksProtocol(err):
+		return ErrOldManager
 	case errors.As(err, &record), errors.Is(err, io.EOF), errors.As(err, &refusal) && refusal.Op == "remote error":
 		return fmt.Errorf("%w: what listens there is not a manager's control port (usually 2377): %w",
 			ErrUnreachable, err)
@@ -141,6 +142,13 @@ func explainHandshake(err error) error {
 		return fmt.Errorf("%w: it accepts connections and says nothing: %w", ErrUnreachable, err)
 	}
 	return err
+}
+
+// lacksProtocol reports whether the server has refused a handshake because it offers none of the client's protocols.
+func lacksProtocol(err error) bool {
+	const noApplicationProtocol = tls.AlertError(120) // RFC 7301; crypto/tls does not export the type of a peer's alert
+	refusal, ok := errors.AsType[*net.OpError](err)
+	return ok && refusal.Op == "remote error" && refusal.Err.Error() == noApplicationProtocol.Error()
 }
 
 // newTransport returns a transport for HTTP/2 only, over dial.

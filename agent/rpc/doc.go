@@ -2,8 +2,7 @@
 //
 // One TCP port (2377) speaks TLS 1.3 with the node certificates of package secrets. ALPN selects the protocol:
 //
-//	meshswarm-raft    raw streams for raft (RaftStream), managers only
-//	meshswarm-raft-2  the same, but a repeated message, such as a heartbeat, takes one byte (repeat_conn.go)
+//	meshswarm-raft-2  streams for raft (RaftStream), managers only; a repeated message takes one byte (repeat_conn.go)
 //	h2                HTTP/2: requests and streams, whose routes are in one table (routes.go)
 //
 // Two more protocols carry other connections: meshswarm-relay leads to the manager's relay for the mesh (relay.go), and

@@ -2,20 +2,20 @@ package rpc
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"runtime"
 	"testing"
 )
 
+// appendFrame appends a message as a Stream sends it.
+func appendFrame(buf, message []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(buf, uint32(len(message))), message...)
+}
+
 func TestFrames(t *testing.T) {
-	buf, err := AppendFrame(nil, []byte("hello"), MaxUp)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if buf, err = AppendFrame(buf, nil, MaxUp); err != nil {
-		t.Fatal(err)
-	}
+	buf := appendFrame(appendFrame(nil, []byte("hello")), nil)
 	r := bytes.NewReader(buf)
 	if m, err := ReadFrame(r, MaxUp); err != nil || string(m) != "hello" {
 		t.Errorf("%q, %v", m, err)
@@ -26,7 +26,7 @@ func TestFrames(t *testing.T) {
 	if _, err := ReadFrame(r, MaxUp); err != io.EOF {
 		t.Errorf("end: %v", err)
 	}
-	if _, err := AppendFrame(nil, make([]byte, 5), 4); !errors.Is(err, ErrMessageSize) {
+	if err := (&Stream{maxOut: 4}).SendRaw(make([]byte, 5)); !errors.Is(err, ErrMessageSize) {
 		t.Errorf("too large to send: %v", err)
 	}
 	if _, err := ReadFrame(bytes.NewReader(buf), 4); !errors.Is(err, ErrMessageSize) {
@@ -62,9 +62,7 @@ func FuzzReadFrame(f *testing.F) {
 			if err != nil {
 				break
 			}
-			if again, err = AppendFrame(again, m, 1<<10); err != nil {
-				t.Fatal(err)
-			}
+			again = appendFrame(again, m)
 		}
 		if !bytes.HasPrefix(data, again) {
 			t.Fatal("frames do not survive a round trip")

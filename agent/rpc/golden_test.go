@@ -14,7 +14,7 @@ import (
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "join-request", goldentest.JSON[JoinRequest]())
 	goldentest.Check(t, "join-response", goldentest.JSON[JoinResponse]())
-	words := map[string]any{"meshswarm-raft": ProtoRaft, "h2": ProtoHTTP}
+	words := map[string]any{"meshswarm-raft-2": ProtoRaft, "h2": ProtoHTTP}
 	for code, e := range map[string]*Error{
 		"400 bad_request":    ErrBadRequest,
 		"401 no_certificate": ErrNoCertificate,

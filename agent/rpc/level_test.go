@@ -1,10 +1,14 @@
 package rpc
 
 import (
+	"crypto/tls"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -49,5 +53,44 @@ func TestLevel(t *testing.T) {
 		if status := first(http.MethodGet, PathCA); status != http.StatusOK {
 			t.Errorf("level %d: the CA's certificate: %d", swarm, status)
 		}
+	}
+}
+
+// Managers from before the last release have another protocol for raft, so they and newer ones never vote together.
+func TestOldManagerIsNamed(t *testing.T) {
+	const oldProtocol = "meshswarm-raft"
+	h := newHarness(t, Limits{}, nil)
+	other := h.identity("m2", secrets.RoleManager)
+	if c, err := tls.Dial("tcp", h.addr, other.ClientTLS(oldProtocol)); err == nil {
+		t.Error("an old manager has opened a raft stream")
+		_ = c.Close()
+	}
+
+	old, err := tls.Listen("tcp", "127.0.0.1:0", other.ServerTLS(oldProtocol, ProtoHTTP))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		if c, err := old.Accept(); err == nil {
+			_ = c.(*tls.Conn).Handshake()
+			_ = c.Close()
+		}
+		_ = old.Close()
+	})
+
+	addr := old.Addr().String()
+	client := h.client(h.identity("m3", secrets.RoleManager))
+	stream := h.server.RaftStream(h.addr, client)
+	if _, err := stream.Dial("m2", addr, time.Minute); !errors.Is(err, ErrOldManager) {
+		t.Errorf("dial an old manager: %v", err)
+	}
+	if got := client.OldManagers(); !slices.Equal(got, []string{addr}) {
+		t.Errorf("the old managers are %q, want %s", got, addr)
+	}
+
+	serving.Wait()
+	if _, err := stream.Dial("m2", addr, time.Minute); err == nil || len(client.OldManagers()) > 0 {
+		t.Errorf("after it has stopped: %v, and the old managers are %q", err, client.OldManagers())
 	}
 }

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -23,10 +25,17 @@ type RaftStream struct {
 func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	c, err := s.client.dial(ctx, addr, ProtoRaft)
+	if errors.Is(err, ErrOldManager) {
+		s.client.oldManagers.Store(addr, true)
+	} else {
+		s.client.oldManagers.Delete(addr)
+	}
 	if err != nil {
 		return nil, err
 	}
+
 	tc := c.(*tls.Conn)
 	peer, err := secrets.ServerOf(tc.ConnectionState())
 	if err == nil && id != "" && peer.NodeID != id {
@@ -36,7 +45,19 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 		_ = c.Close()
 		return nil, err
 	}
-	return withRepeats(tc, tc), nil
+	return &repeatConn{Conn: tc}, nil
+}
+
+// ErrOldManager: the other manager does not offer ProtoRaft. So old and new managers never form a majority together.
+var ErrOldManager = errors.New("the versions differ: that manager runs a meshswarm from before " + state.OldestRelease)
+
+// OldManagers returns the sorted addresses of the managers that have last refused a raft stream with ErrOldManager.
+func (c *Client) OldManagers() (addrs []string) {
+	for addr := range c.oldManagers.Range {
+		addrs = append(addrs, addr.(string))
+	}
+	slices.Sort(addrs)
+	return addrs
 }
 
 // trustedConn is a connection from another node that does not carry HTTP: a raft stream, or a connection to the relay.

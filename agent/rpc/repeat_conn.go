@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"bytes"
-	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -10,16 +9,13 @@ import (
 	"slices"
 )
 
-// An idle leader sends the same heartbeat again and again, and gets the same answer. With protoRaftRepeats, each write
+// An idle leader sends the same heartbeat again and again, and gets the same answer. With ProtoRaft, each write
 // is a frame, and both ends remember the last short frames:
 //
 //	0 to 3               repeats the remembered frame with that index; the newest is 0
 //	4, length, content   is a new frame; the length has four bytes (big endian)
 
 const (
-	// protoRaftRepeats is ProtoRaft in such frames. Managers up to 0.5 do not offer it.
-	protoRaftRepeats = "meshswarm-raft-2"
-
 	keptFrames = 4
 	newFrame   = keptFrames
 	// maxKeptFrame is the length of the longest frame that is remembered.
@@ -27,14 +23,6 @@ const (
 	// firstChunk is how much of a frame is copied behind its length, so that the two share a packet.
 	firstChunk = 8 << 10
 )
-
-// withRepeats returns c, a connection on top of tc, with the frames that the two ends have agreed on.
-func withRepeats(c net.Conn, tc *tls.Conn) net.Conn {
-	if tc.ConnectionState().NegotiatedProtocol != protoRaftRepeats {
-		return c
-	}
-	return &repeatConn{Conn: c}
-}
 
 // repeatConn sends a repeated write as one byte. One goroutine may read while another one writes. After an error the
 // connection must be closed.

@@ -156,12 +156,13 @@ func (s *Server) handleStream(route Route, h http.Handler) {
 		}
 		defer s.conns.handlers.Done()
 		peer, err := s.authenticate(r, route.Access)
-		if err == nil {
-			err = s.checkLevel(r)
-		}
 		if err != nil {
 			s.metrics.refused.WithLabelValues("access").Inc()
 			s.logRefusal(peer, route.Access, r.RemoteAddr, err)
+			WriteError(w, err)
+			return
+		}
+		if err := s.checkLevel(r); err != nil { // not logged: FindOldLeader provokes it
 			WriteError(w, err)
 			return
 		}

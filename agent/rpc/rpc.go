@@ -12,7 +12,7 @@ import (
 
 // Protocols on the control port, by ALPN.
 const (
-	ProtoRaft   = "meshswarm-raft"
+	ProtoRaft   = "meshswarm-raft-2"
 	ProtoRelay  = "meshswarm-relay"
 	ProtoTunnel = "meshswarm-tunnel"
 	ProtoHTTP   = "h2"

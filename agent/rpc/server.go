@@ -264,7 +264,7 @@ func (s *Server) demux(tc *tls.Conn, c *conn, chanListener *chanListener) error 
 			return err
 		}
 		return s.serveRelay(tc, c, peer)
-	case ProtoRaft, protoRaftRepeats:
+	case ProtoRaft:
 		if err != nil {
 			return err
 		}
@@ -272,14 +272,14 @@ func (s *Server) demux(tc *tls.Conn, c *conn, chanListener *chanListener) error 
 			s.logRefusal(peer, AccessRaft, c.RemoteAddr().String(), err)
 			return fmt.Errorf("raft stream of node %s: %w", peer.NodeID, err)
 		}
-		return s.raft.put(withRepeats(&trustedConn{Conn: tc, identity: s.cfg.Identity, peer: peer}, tc))
+		return s.raft.put(&repeatConn{Conn: &trustedConn{Conn: tc, identity: s.cfg.Identity, peer: peer}})
 	}
 	return fmt.Errorf("the client does not support ALPN %s or %s", ProtoHTTP, ProtoRaft)
 }
 
 // protocols are those that the control port serves.
 func (s *Server) protocols() []string {
-	all := []string{protoRaftRepeats, ProtoRaft, ProtoHTTP}
+	all := []string{ProtoRaft, ProtoHTTP}
 	if s.cfg.Relay != nil {
 		all = append(all, ProtoRelay)
 	}

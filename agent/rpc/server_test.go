@@ -144,12 +144,6 @@ func TestRaftStreams(t *testing.T) {
 	if _, err := io.ReadFull(in.conn, buf); err != nil || string(buf) != "ping" {
 		t.Errorf("%q, %v", buf, err)
 	}
-	acceptOne(stream)
-	old := rawTLS(t, h.addr, h.identity("m5", secrets.RoleManager), ProtoRaft) // as up to 0.5, without frames
-	go func() { _, _ = io.WriteString(old, "pong") }()
-	if _, err := io.ReadFull((<-accepted).conn, buf); err != nil || string(buf) != "pong" {
-		t.Errorf("%q, %v", buf, err)
-	}
 	h.remove("m2")
 	ended(t, out)
 	if c, err := stream.Dial("", h.addr, time.Minute); err == nil { // refused after the handshake

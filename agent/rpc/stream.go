@@ -173,17 +173,6 @@ var ErrMessageSize = errors.New("message is too large")
 
 const headerLen = 4
 
-// AppendFrame appends the length of a message in four bytes (big endian), and the message, to buf.
-//
-// Deprecated: Stream.SendRaw writes the frames itself.
-func AppendFrame(buf, message []byte, limit int) ([]byte, error) {
-	if err := checkSize(message, limit); err != nil {
-		return buf, err
-	}
-	buf = binary.BigEndian.AppendUint32(buf, uint32(len(message)))
-	return append(buf, message...), nil
-}
-
 func checkSize(message []byte, limit int) error {
 	if len(message) > limit {
 		return fmt.Errorf("send %d bytes: %w (at most %d)", len(message), ErrMessageSize, limit)

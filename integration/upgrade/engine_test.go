@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,39 +11,29 @@ import (
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// TestEngineGoesBack: while a node of a release holds the swarm at its level, this program writes nothing to a
+// TestEngineGoesBack: while a node of the last release holds the swarm at its level, this program writes nothing to a
 // built-in engine's directory that the release could not read. So the release finds the images, containers and volumes
-// of both versions, and each version serves the other's running tasks. The test runs with the last release, and with
-// 0.2, whose images are converted at level 3.
+// of both versions, and each version serves the other's running tasks.
 func TestEngineGoesBack(t *testing.T) {
 	lab.OnlyOnce(t)
 	if err := userns.Check(); err != nil {
 		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
 	}
-	for _, from := range releases.Selected() {
-		if from.Level != unconvertedLevel && from != releasedtest.Last() {
-			continue
-		}
-		for _, runtime := range []string{"builtin", "crun"} {
-			t.Run(from.Version+"/"+runtime, func(t *testing.T) {
-				if runtime == "crun" { // the one whose images are converted at level 3
-					skiptest.Program(t, "crun", "crun")
-				}
-				goBack(t, release(from), runtime)
-			})
-		}
+	for _, runtime := range []string{"builtin", "crun"} {
+		t.Run(runtime, func(t *testing.T) {
+			if runtime == "crun" { // it unpacks layers
+				skiptest.Program(t, "crun", "crun")
+			}
+			goBack(t, runtime)
+		})
 	}
 }
 
-// unconvertedLevel is the last level at which the built-in engine unpacks no layers.
-const unconvertedLevel = 2
-
-func goBack(t *testing.T, from release, runtime string) {
-	old := &lab.Lab{Binary: from.program(t)}
+func goBack(t *testing.T, runtime string) {
+	old := &lab.Lab{Binary: releases.Last(t)}
 	manager, n := lab.NewSoleNode(t, old), lab.NewSoleNode(t, old)
 	for i, node := range []*lab.SoleNode{manager, n} {
 		addr := lab.Addr(81 + i)
@@ -89,7 +78,6 @@ func goBack(t *testing.T, from release, runtime string) {
 		}
 		return nil
 	})
-	restart(n.Lab) // an engine converts when it is opened
 	docker(n, "run", "--detach", "--name", "running", "--network", "none", "--stop-signal", "KILL", images.Tools,
 		"sleep", "600")
 	t.Cleanup(func() { docker(n, "rm", "--force", "running") })
@@ -102,14 +90,10 @@ func goBack(t *testing.T, from release, runtime string) {
 	ofThisProgram := startCheckedTask(t, manager, n, "of-this-program")
 	ofRelease.isServedAndRemoved(t)
 	want := records()
-	_, err := os.Stat(filepath.Join(n.Dir, "d", "engine", "images", "layers"))
-	if err == nil && from.Level == unconvertedLevel {
-		t.Error("the engine has unpacked layers")
-	}
 
 	restart(old)
 	if got := records(); got != want {
-		t.Errorf("%s has\n%s\nof\n%s", from.Version, got, want)
+		t.Errorf("the release has\n%s\nof\n%s", got, want)
 	}
 	for _, name := range []string{"before", "after"} {
 		if out := docker(n, "start", "--attach", name); out != name {

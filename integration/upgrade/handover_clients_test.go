@@ -92,9 +92,6 @@ const handoverSite = "web.test"
 // loadSite gives the service a site, and offers it requests through all nodes: as many as fit beside those of load.
 func (h *handover) loadSite(t *testing.T) (stop func() load.Report) {
 	t.Helper()
-	if h.level < 3 {
-		return func() load.Report { return load.Report{} }
-	}
 	h.UseWebPorts(t)
 	h.On(t, 1, "service", "update", "--web-add", handoverSite+":8080", "web")
 	return h.LoadSite(t, min(h.rate, 100), handoverSite, "/")

@@ -17,9 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // envNext names a meshswarm of this checkout with the version nextVersion. Without it, the test builds one.
@@ -48,25 +46,22 @@ type handover struct {
 	rate int
 	// pause is the time between two steps on a kept connection.
 	pause time.Duration
-	// level is that of the first program. Sites and webhooks need level 3.
-	level int
+	// first runs under the load, before the upgrade. It may be nil.
+	first func()
 }
 
-// TestHandoverFromRelease upgrades a swarm of each release to this program, with its own `meshswarm upgrade`.
+// TestHandoverFromRelease upgrades a swarm of the last release to this program, with its own `meshswarm upgrade`. One
+// node goes first, and back again, as it can until the last node is upgraded.
 func TestHandoverFromRelease(t *testing.T) {
-	for _, from := range releases.Selected() {
-		if from.Level == 1 {
-			continue // 0.1 has no such command
-		}
-		t.Run(from.Version, func(t *testing.T) {
-			if from != releasedtest.Last() { // the last one gets both engines
-				lab.OnlyOnce(t)
-			}
-			h := newHandover(t, release(from).program(t), lab.Binary(t))
-			h.Binary, h.level = h.installed, from.Level
-			h.upgradeUnderLoad(t, func() {})
-		})
+	released := releases.Last(t)
+	h := newHandover(t, released, lab.Binary(t))
+	h.Binary = h.installed
+	h.first = func() {
+		t.Log(h.On(t, 1, "upgrade", "--timeout", "2m", "--to", h.next, "node2"))
+		t.Log(h.On(t, 1, "upgrade", "--timeout", "2m", "--to", released, "node2"))
+		h.allRun(t, h.version)
 	}
+	h.upgradeUnderLoad(t, func() {})
 }
 
 // TestHandover upgrades a swarm of this program to a later one. Unless -short is set, the connections then also outlive
@@ -84,7 +79,6 @@ func TestHandover(t *testing.T) {
 		}
 	}
 	h := newHandover(t, lab.Binary(t), next)
-	h.level = state.Level
 	h.upgradeUnderLoad(t, func() {
 		if testing.Short() {
 			return
@@ -130,6 +124,9 @@ func (h *handover) upgradeUnderLoad(t *testing.T, then func()) {
 	silent := h.watchNotifications(t)
 	before := h.unchanged(t)
 
+	if h.first != nil {
+		h.first()
+	}
 	t.Log(h.On(t, 1, "upgrade", "--timeout", "2m", "--to", h.next)) // the load leaves little time for it
 	h.allRun(t, h.versionOf(t, h.next))
 	if !sameBytes(t, h.installed, h.next) {

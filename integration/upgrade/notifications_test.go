@@ -7,12 +7,8 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
-// watchNotifications adds a webhook, unless the swarm's release has none. silent checks that it has got nothing since,
-// although it does get a problem.
+// watchNotifications adds a webhook. silent checks that it has got nothing since, although it does get a problem.
 func (h *handover) watchNotifications(t *testing.T) (silent func()) {
-	if h.level < 3 {
-		return func() {}
-	}
 	r := lab.NewReceiver(t)
 	r.Add(t, h.Lab, 1, "ops")
 	return func() {

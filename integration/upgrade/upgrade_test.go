@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,24 +29,19 @@ var wholeUpgrade = flag.Bool("whole-upgrade", false, "TestUpgrade: every change 
 // upgrade is a swarm whose nodes are restarted with other versions of the program, one after another.
 type upgrade struct {
 	*lab.Lab
-	from     release
+	from     releasedtest.Release
 	released string // its program
 	managers []int
 	api      map[int]*client.Client
 	steps    int
 }
 
-// TestUpgrade upgrades a swarm from each release to this program, node by node, while it is changed through old and new
-// managers, with old and new leaders. Nothing is lost or restarted. Afterwards a release of a lower level refuses to
-// start, and one of the same level still takes part.
+// TestUpgrade upgrades a swarm from the last release to this program, node by node, while it is changed through old and
+// new managers, with old and new leaders. Nothing is lost or restarted. Afterwards a release of a lower level refuses
+// to start, and one of the same level still takes part.
 func TestUpgrade(t *testing.T) {
-	for _, from := range releases.Selected() {
-		t.Run(from.Version, func(t *testing.T) { upgradeFrom(t, release(from)) })
-	}
-}
-
-func upgradeFrom(t *testing.T, from release) {
-	u := &upgrade{from: from, released: from.program(t), managers: []int{1, 2, 3}, api: map[int]*client.Client{}}
+	from := releasedtest.Last()
+	u := &upgrade{from: from, released: releases.Last(t), managers: []int{1, 2, 3}, api: map[int]*client.Client{}}
 	engine := lab.EngineHost(t)
 	t.Cleanup(func() { // after the end of the lab
 		out, err := lab.Command("docker", []string{"DOCKER_HOST=" + engine}, "volume", "rm", "upgrade-kept")
@@ -128,16 +124,8 @@ func upgradeFrom(t *testing.T, from release) {
 	// From now on, the released version refuses to start, and the attempt does no harm.
 	u.stop(t, 3)
 	out, err := lab.Command(u.released, nil, "lab", "start", "--dir", u.Dir, "node3")
-	// 0.1 learns that from the leader, which then lists it. Later versions find it in their own data.
-	refusal, listed := "install the version that the other nodes run", from.Level == 1
-	if listed {
-		refusal = "upgrade this node"
-	}
-	if err == nil || !strings.Contains(out, refusal) {
+	if err == nil || !strings.Contains(out, "install the version that the other nodes run") {
 		t.Errorf("the released program starts with newer data: %v\n%s", err, out)
-	}
-	if listed {
-		u.behind(t, 1, "node3")
 	}
 	u.restart(t, 3, u.Binary)
 	u.change(t, 3)
@@ -197,17 +185,22 @@ func (u *upgrade) leader(t *testing.T) (leader int) {
 // behind checks which nodes are reported as not upgraded yet.
 func (u *upgrade) behind(t *testing.T, i int, nodes ...string) {
 	t.Helper()
+	shown := u.from.Version
+	if u.from.Level < state.Level {
+		shown += " (older)"
+	}
+
 	lab.Eventually(t, time.Minute, "the nodes that are not upgraded", func() error {
 		out, err := u.Run("-H", u.Socket(i), "node", "ls", "--format", "{{.Hostname}} {{.Version}}")
 		if err != nil {
 			return fmt.Errorf("%s: %w", out, err)
 		}
 		for _, n := range nodes {
-			if !strings.Contains(out, n+" "+u.from.shown()+"\n") {
+			if !strings.Contains(out, n+" "+shown+"\n") {
 				return fmt.Errorf("%s is not listed:\n%s", n, out)
 			}
 		}
-		if strings.Count(out, " "+u.from.shown()+"\n") != len(nodes) {
+		if strings.Count(out, " "+shown+"\n") != len(nodes) {
 			return fmt.Errorf("other nodes than %v are listed:\n%s", nodes, out)
 		}
 		return nil

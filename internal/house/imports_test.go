@@ -46,7 +46,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task internal/backup
     agent/internal/node/space internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
     internal/stackvolume
-    agent/internal/volume/scratch internal/rehearsal internal/firewall
+    agent/internal/volume/scratch internal/rehearsal internal/firewall agent/internal/migrate
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
@@ -92,6 +92,8 @@ agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secrete
 agent/handover:
 agent/image: internal/ownapi raft/state
 agent/internal/binds:
+agent/internal/migrate: agent/config agent/engine agent/internal/node/datadir agent/internal/tasklog agent/sandbox
+    raft/state
 agent/internal/journal: secrets
 agent/internal/logstore:
 agent/internal/tasklog: raft/state

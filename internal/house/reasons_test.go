@@ -35,7 +35,6 @@ func TestNoDecisionByText(t *testing.T) {
 // textReaders are the functions that recognize a message by its words, as older releases need.
 var textReaders = []string{
 	"reason.FromText", "allowlist.Text", "access.Text", "rule.ErrorText",
-	"state.DelaysStart",
 }
 
 // mayReadText has the files that may call them, each with the reason. Other code reaches them only through

@@ -49,8 +49,7 @@ func (s *BackupStatus) SetErr(err reason.Message) {
 
 // LabelRestored is a label of a swarm that was restored from a backup, with the time of the restore. The restore may be
 // a drill beside the swarm that made the backup, so such a swarm changes nothing in off-site stores. The label is
-// removed by a user, or when a node of the backup returns. It is not a field, because the backup may be of an older
-// level.
+// removed by a user, or when a node of the backup returns.
 const LabelRestored = "meshswarm.restored"
 
 // Restored returns the time in LabelRestored, and whether the swarm has that label.

@@ -62,7 +62,7 @@ func BenchmarkStatus(b *testing.B) {
 			x.Status.Message = fmt.Sprint("started ", at)
 			ops = append(ops, update(x, s.View().Task(x.ID).Modified))
 		}
-		data, err := Batch{Time: t0, Ops: ops}.Encode(1)
+		data, err := Batch{Time: t0, Ops: ops}.Encode(Level)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -103,7 +103,7 @@ func BenchmarkSnapshot(b *testing.B) {
 func BenchmarkEncodeDecode(b *testing.B) {
 	x := task("0123456789abcdefghijklmno", "net", "10.0.0.5/24")
 	for b.Loop() {
-		data, err := Batch{Time: t0, Ops: []Op{update(x, 1)}}.Encode(1)
+		data, err := Batch{Time: t0, Ops: []Op{update(x, 1)}}.Encode(Level)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -9,8 +9,6 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Labels of services about data that is not in named volumes.
@@ -19,7 +17,7 @@ const (
 	// none that matter. They then tie it to no node.
 	LabelSharedBinds = "meshswarm.volumes.shared-binds"
 	// LabelKeepUnnamed, with "true", has each slot keep its unnamed volumes on its node, if the image has no files
-	// there. It lacks LabelPrefix, because managers of 0.3 refuse unknown labels with that prefix.
+	// there.
 	LabelKeepUnnamed = "meshswarm-stack.keep-unnamed"
 	// LabelUnnamedGeneration extends LabelKeepUnnamed to the paths where the image has files, and lets updates start
 	// first while no task has changed the volumes. Another value gives the service new volumes.
@@ -42,9 +40,6 @@ func Renewal(labels map[string]string) string {
 
 // UnnamedWait is how long a task waits for the node with its unnamed volume, without LabelVolumeWait.
 const UnnamedWait = time.Minute
-
-// WhyKeptStopsFirst tells users why a start-first update has stopped a task with a PathKept first.
-const WhyKeptStopsFirst = reason.WhyKeptVolume
 
 // PathKind says where the files of a DataPath are.
 type PathKind string

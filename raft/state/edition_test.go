@@ -29,8 +29,6 @@ func (m model) expected() map[string][]string {
 	slices.SortStableFunc(tasks, compareSlots)
 	for _, t := range tasks {
 		out["service "+t.ServiceID] = append(out["service "+t.ServiceID], fmt.Sprint(t.ID, t.Modified))
-		slot := fmt.Sprint("slot ", t.ServiceID, t.Slot)
-		out[slot] = append(out[slot], fmt.Sprint(t.ID, t.Modified))
 	}
 	return out
 }
@@ -52,9 +50,6 @@ func pictureOf(v View) map[string][]string {
 		id := fmt.Sprint(i)
 		note("node "+id, v.TasksByNode(id))
 		note("service "+id, v.TasksByService(id))
-		for slot := range modelled {
-			note(fmt.Sprint("slot ", id, slot), v.TasksBySlot(id, slot))
-		}
 	}
 	return out
 }

@@ -45,7 +45,7 @@ func sampleBatch() Batch {
 
 func TestEncodeDecode(t *testing.T) {
 	b := sampleBatch()
-	data, err := b.Encode(1)
+	data, err := b.Encode(Level)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,13 +56,13 @@ func TestEncodeDecode(t *testing.T) {
 	if d := cmp.Diff(b, got, cmpopts.EquateComparable(netip.Prefix{}, netip.Addr{}, netip.AddrPort{})); d != "" {
 		t.Error(d)
 	}
-	again, err := got.Encode(1)
+	again, err := got.Encode(Level)
 	if err != nil || !bytes.Equal(data, again) {
 		t.Errorf("encoding differs: %s, %s, %v", data, again, err)
 	}
 	local := b
 	local.Time = b.Time.In(time.FixedZone("x", 3600))
-	if other, _ := local.Encode(1); !bytes.Equal(data, other) {
+	if other, _ := local.Encode(Level); !bytes.Equal(data, other) {
 		t.Error("the time zone shows")
 	}
 }
@@ -83,7 +83,7 @@ func TestEncodeRefuses(t *testing.T) {
 		"year 10000":   {create(late), nil},
 		"huge delete ": {Op{Action: Delete, Object: big}, errNone},
 	} {
-		_, err := Batch{Ops: []Op{tt.op}}.Encode(1)
+		_, err := Batch{Ops: []Op{tt.op}}.Encode(Level)
 		asWanted := errors.Is(err, tt.want)
 		switch tt.want {
 		case errNone:
@@ -124,7 +124,7 @@ func TestDecodeRefuses(t *testing.T) {
 }
 
 func FuzzDecodeBatch(f *testing.F) {
-	data, err := sampleBatch().Encode(1)
+	data, err := sampleBatch().Encode(Level)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func FuzzDecodeBatch(f *testing.F) {
 			return
 		}
 		// What can be decoded can be applied or is refused, without a panic, and its encoding never changes again.
-		one, err := b.Encode(1)
+		one, err := b.Encode(Level)
 		if err != nil {
 			return // e.g. it grew over the maximum
 		}
@@ -145,7 +145,7 @@ func FuzzDecodeBatch(f *testing.F) {
 		if err != nil {
 			t.Fatalf("own encoding refused: %v", err)
 		}
-		two, err := c.Encode(1)
+		two, err := c.Encode(Level)
 		if err != nil || !bytes.Equal(one, two) {
 			t.Fatalf("encoding is not stable: %v\n%s\n%s", err, one, two)
 		}

@@ -57,7 +57,7 @@ const (
 // VolumeRequest lists or changes the volumes of a node's engine. Apart from tasks, managers have no other access to it.
 type VolumeRequest struct {
 	Do string `json:"Do"`
-	// Sizes asks for the UsageData of the volumes in a list. Nodes of 0.4 ignore it.
+	// Sizes asks for the UsageData of the volumes in a list.
 	Sizes bool `json:"Sizes,omitempty"`
 	// Name is the volume to create or remove.
 	Name string `json:"Name,omitempty"`
@@ -88,7 +88,6 @@ type VolumeAnswer struct {
 }
 
 // Unclaimed is the Slot of a Volume that was created directly on the node's engine, and that no task uses.
-// Managers of 0.2 place no task by it.
 const Unclaimed = -1
 
 // UsedDuplicate says that a service with one task used a node's duplicate of a volume last, while other nodes had one,

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 	"testing"
 
@@ -60,6 +61,9 @@ func TestGolden(t *testing.T) {
 	})
 }
 
+// snapshotLevel matches the level in the head of a snapshot. Like that of an entry, it rises with the program.
+var snapshotLevel = regexp.MustCompile(`"Version":\d+,`)
+
 // checkStored compares a log entry and a snapshot of objects with the golden files whose names end in suffix.
 func checkStored(t *testing.T, suffix string, objects []Object) {
 	b := Batch{Time: t0}
@@ -77,7 +81,7 @@ func checkStored(t *testing.T, suffix string, objects []Object) {
 			Op{Action: Verify, Object: only, Expected: 9})
 	}
 	goldentest.CheckValue(t, "log-entry"+suffix, goldentest.Codec[Batch]{
-		Encode: func(b Batch) ([]byte, error) { return b.Encode(1) },
+		Encode: func(b Batch) ([]byte, error) { return b.Encode(Level) },
 		Decode: func(data []byte) (Batch, error) {
 			b, err := DecodeBatch(data)
 			for _, op := range b.Ops {
@@ -90,6 +94,7 @@ func checkStored(t *testing.T, suffix string, objects []Object) {
 	goldentest.CheckValue(t, "snapshot"+suffix, goldentest.Codec[[]Object]{
 		Encode: snapshotOf, Decode: objectsIn, Text: func(data []byte) ([]byte, error) {
 			lines := bytes.Split(bytes.TrimSpace(data), []byte("\n"))
+			lines[0] = snapshotLevel.ReplaceAll(lines[0], nil)
 			// the last has a checksum
 			return slices.Concat([]byte("["), bytes.Join(lines[:len(lines)-1], []byte(",")), []byte("]")), nil
 		},

@@ -13,10 +13,6 @@ const (
 	WhyInterrupted = "it was stopped with its machine or its container engine"
 )
 
-// Interrupted reports whether a task has ended together with its machine or its engine. It knows only the texts of
-// released versions, so use Task.Interrupted for a stored task.
-func Interrupted(st swarm.TaskStatus) bool { return (&Task{Status: st}).Interrupted() }
-
 // Interrupted reports whether the task has ended together with its machine or its engine.
 func (t *Task) Interrupted() bool {
 	return t.Status.State == swarm.TaskStateShutdown && t.StatusErr().Code == reason.Interrupted

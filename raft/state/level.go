@@ -32,6 +32,11 @@ const firstPackedLevel = 6
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")
 
+// ErrOldSwarm refuses to work together with a running swarm that is below Oldest.
+var ErrOldSwarm = errors.New("the swarm has nodes from before meshswarm " + OldestRelease + ", which this version " +
+	"cannot work with. Either upgrade all nodes to " + OldestRelease + " first, with that version's `meshswarm " +
+	"upgrade`, or run `meshswarm down` on every node, and then start them with this version")
+
 // Newer returns ErrNewer with advice for the user.
 func Newer(level int) error {
 	const text = "%w: the swarm is at level %d, this program knows %d: install the version that the other nodes run"

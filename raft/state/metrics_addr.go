@@ -7,7 +7,7 @@ import (
 )
 
 // LabelMetrics is a label of the swarm that has all managers serve the swarm's metrics: at a port of the address where
-// their control port listens, or at IP:PORT. Managers of 0.1 keep it, and serve nothing.
+// their control port listens, or at IP:PORT.
 const LabelMetrics = "meshswarm.metrics"
 
 // MetricsAddr parses the value of LabelMetrics; host is the address for a port alone. An empty value is the zero

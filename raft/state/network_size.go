@@ -3,7 +3,7 @@ package state
 import "github.com/docker/docker/api/types/swarm"
 
 // LabelAddresses, on a network without an IPv4 subnet of its own, is the number of virtual IPs and tasks that its
-// subnet should have room for. Leaders of 0.4 ignore it.
+// subnet should have room for.
 const LabelAddresses = "meshswarm-stack.addresses"
 
 // maxCountedTasks keeps sums of AddressesOf from overflowing. No IPv4 subnet has room for more.

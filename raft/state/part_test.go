@@ -9,8 +9,6 @@ import (
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 func storeAt(t *testing.T, level int) *Store {
@@ -151,13 +149,6 @@ func TestServicesBesideDeploy(t *testing.T) {
 	tooLarge := split(t, s, sized("c", MaxBatch), create(&Deploy{Stack: "s", Number: 2}))
 	if _, err := replicate(s, tooLarge...); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("a service that exceeds a line of a snapshot: %v", err)
-	}
-}
-
-func TestPartsWaitForTheirLevel(t *testing.T) {
-	s := storeAt(t, feature.LargeDeploys.Level()-1)
-	if _, err := replicate(s, split(t, s, create(largeDeploy(1, 1)))...); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("a large deploy in an older swarm: %v", err)
 	}
 }
 

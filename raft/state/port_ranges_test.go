@@ -1,13 +1,12 @@
 package state
 
 import (
-	"bytes"
 	"reflect"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
 )
 
@@ -41,7 +40,7 @@ func everythingWithPorts(level int, ports []swarm.PortConfig) []Object {
 
 func TestRangesAreStoredShort(t *testing.T) {
 	const most = 128 << 10 // a single list of the ports takes ten times as much
-	level := feature.PortRanges.Level()
+	level := Level
 	all := everythingWithPorts(level, portrangetest.Coturn("ingress"))
 	var b Batch
 	for _, o := range all {
@@ -73,26 +72,25 @@ func TestRangesAreStoredShort(t *testing.T) {
 	}
 }
 
-// Managers of 0.5 would take the ends of a range for two ports.
-func TestRangesWaitForTheirLevel(t *testing.T) {
-	level := feature.PortRanges.Level() - 1
-	all := everythingWithPorts(level, portrangetest.Ports("udp", "ingress", 1000, 1100))
-	var b Batch
-	for _, o := range all {
-		b.Ops = append(b.Ops, Op{Action: Create, Object: o})
-	}
-	entry, err := b.Encode(level)
+// Entries and snapshots of earlier levels list single ports, even if two of them look like the ends of a range.
+func TestEarlierLevelsHaveNoRanges(t *testing.T) {
+	ports := portrangetest.Ports("udp", "ingress", 1000, 1100)
+	service := &Service{ID: "s"}
+	service.Endpoint.Ports = ports
+	entry, err := Batch{Ops: []Op{{Action: Create, Object: service}}}.Encode(Level)
 	if err != nil {
 		t.Fatal(err)
 	}
-	snapshot, err := snapshotOf(all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, data := range [][]byte{entry, snapshot} {
-		first, inner := bytes.Count(data, []byte(`"TargetPort":1000,`)), bytes.Count(data, []byte(`"TargetPort":1050,`))
-		if first == 0 || inner != first {
-			t.Errorf("%d of %d lists have all their ports", inner, first)
+
+	short := portrange.Pack(ports)
+	for level, want := range map[byte]int{firstPackedLevel: len(ports), firstPackedLevel - 1: len(short)} {
+		entry[0] = level
+		b, err := DecodeBatch(entry)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := len(b.Ops[0].Object.(*Service).Endpoint.Ports); got != want {
+			t.Errorf("level %d has %d ports, want %d", level, got, want)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // What `meshswarm deploy` adds to specs, so that a Compose project behaves as it does with Compose. The labels lack
-// LabelPrefix, because managers of 0.3 refuse unknown labels with that prefix, but ignore others.
+// LabelPrefix, under which managers refuse what they do not know.
 
 const (
 	// LabelProjectPath is on a secret or volume that stands for a path in a Compose file, such as ./data.

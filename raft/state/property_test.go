@@ -96,7 +96,7 @@ func TestReplayAndSnapshot(t *testing.T) {
 					rt.Fatal(err)
 				}
 			}
-			data, err := drawBatch(rt, s).Encode(1)
+			data, err := drawBatch(rt, s).Encode(Level)
 			if err != nil {
 				rt.Fatal(err)
 			}

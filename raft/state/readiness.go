@@ -9,7 +9,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/portrange"
-	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Readiness delays a task that replaces another one: it counts as running only when it listens on its sites' ports, and
@@ -29,10 +28,6 @@ const (
 	NotListening  = "does not listen on port "
 	SiteNeedsPort = ", which its new site needs"
 )
-
-// DelaysStart reports whether the message of a task that is starting says what it waits for. It knows only the texts of
-// released versions.
-func DelaysStart(message string) bool { return reason.FromText(message).DelaysStart() }
 
 // Observed is what a node has found out about a task, for the leader's decisions. It travels and is stored in the
 // PortStatus of the task's status, which the API never passes on.
@@ -165,18 +160,6 @@ func formerTargets(old, next *swarm.EndpointSpec) FormerPorts {
 		}
 	}
 	return ports
-}
-
-// SamePublished returns the port of e that clients know as p: the port with the same published number and protocol. If
-// p has no published number, the target must be the same, too. It searches the whole list.
-func SamePublished(e *swarm.EndpointSpec, p swarm.PortConfig) (swarm.PortConfig, bool) {
-	for _, o := range portsOf(e) {
-		sameName := o.PublishedPort == p.PublishedPort && Protocol(o) == Protocol(p)
-		if sameName && (p.PublishedPort != 0 || o.TargetPort == p.TargetPort) {
-			return o, true
-		}
-	}
-	return swarm.PortConfig{}, false
 }
 
 // PublishedTCP returns the published TCP ports of a spec, which may be nil.

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
@@ -60,9 +59,6 @@ func IsRuntimePlugin(p swarm.PluginDescription) bool {
 	}, p.Type)
 }
 
-// engineOf02 matches the version of a built-in engine of 0.2, which tells its runtime only there.
-var engineOf02 = regexp.MustCompile(`^meshswarm-.*?(?: \((crun|runc)\))?$`)
-
 // RuntimeOf reads what Runtime.Plugins returned.
 func RuntimeOf(d *swarm.NodeDescription) (r Runtime) {
 	for _, p := range d.Engine.Plugins {
@@ -75,17 +71,7 @@ func RuntimeOf(d *swarm.NodeDescription) (r Runtime) {
 			r.CanGVisor = r.CanGVisor || p.Name == GVisor
 		}
 	}
-	if r.Name != "" {
-		return r
-	}
-	switch m := engineOf02.FindStringSubmatch(d.Engine.EngineVersion); {
-	case m == nil:
-		return Runtime{}
-	case m[1] == "":
-		return Runtime{Name: GVisor, CanGVisor: true}
-	default:
-		return Runtime{Name: m[1]}
-	}
+	return r
 }
 
 // InGVisor reports whether a task of a revision's spec runs in gVisor on a node.

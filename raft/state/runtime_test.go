@@ -9,19 +9,10 @@ import (
 )
 
 func TestRuntimeOf(t *testing.T) {
-	for version, want := range map[string]Runtime{
-		"20.10.24":               {},
-		"meshswarm-0.2.0":        {Name: GVisor, CanGVisor: true},
-		"meshswarm-0.2.0 (crun)": {Name: "crun"},
-	} {
-		d := &swarm.NodeDescription{Engine: swarm.EngineDescription{EngineVersion: version}}
+	for _, want := range []Runtime{{}, {Name: "crun"}, {Name: "native", Why: "the default", CanGVisor: true}} {
+		d := &swarm.NodeDescription{Engine: swarm.EngineDescription{Plugins: want.Plugins()}}
 		if got := RuntimeOf(d); got != want {
-			t.Errorf("%s: %+v, want %+v", version, got, want)
-		}
-		reported := Runtime{Name: "native", Why: "the default", CanGVisor: true}
-		d.Engine.Plugins = reported.Plugins()
-		if RuntimeOf(d) != reported {
-			t.Errorf("%s: %+v, want %+v", version, RuntimeOf(d), reported)
+			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func TestRestoreRefuses(t *testing.T) {
 		"an object twice":   {strings.NewReader(strings.Join(slices.Concat(lines[:2], lines[1:]), "")), ErrDamaged},
 		"a byte changed":    {strings.NewReader(strings.Replace(data, "frontend", "frontenD", 1)), ErrDamaged},
 		"more after it":     {strings.NewReader(data + "x"), ErrDamaged},
-		"newer level":       {strings.NewReader(strings.Replace(data, `"Version":1`, `"Version":99`, 1)), ErrNewer},
+		"newer level":       {strings.NewReader(strings.Replace(data, `"Version":`, `"Version":9`, 1)), ErrNewer},
 		"another format":    {strings.NewReader(`{"Format":"x","Version":1}` + "\n"), ErrDamaged},
 		"endless line":      {io.LimitReader(zeros{}, 1<<30), ErrDamaged},
 		"reader that fails": {io.MultiReader(strings.NewReader(lines[0]), iotest.ErrReader(errRead)), errRead},

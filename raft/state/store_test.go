@@ -228,14 +228,15 @@ func TestRemovedServiceFreesPortsButKeepsVIP(t *testing.T) {
 		VirtualIPs: []swarm.EndpointVirtualIP{{NetworkID: "net", Addr: "10.0.0.2/24"}},
 	}
 	mustApply(t, s, create(svc))
-	if s.View().PortOwner("tcp", 80) != "s1" {
+	port := uniqueKey{class: classPort, scope: "tcp", name: "80"}
+	if s.View().owner(port) != "s1" {
 		t.Fatal("port has no owner")
 	}
 	gone := s.View().Service("s1").Clone()
 	gone.PendingDelete = true
 	mustApply(t, s, update(gone, 1))
 	v := s.View()
-	if v.PortOwner("tcp", 80) != "" || v.ServiceByName("web") != nil ||
+	if v.owner(port) != "" || v.ServiceByName("web") != nil ||
 		!v.Taken("net", netip.MustParseAddr("10.0.0.2")) {
 		t.Error("port or name kept, or VIP lost")
 	}
@@ -331,7 +332,6 @@ func TestView(t *testing.T) {
 		{"by service after", keys(s.View().TasksByService("s1")), "aa2"},
 		{"by node", keys(v.TasksByNode("n1")), "aa1 ab3"},
 		{"unassigned", keys(v.TasksByNode("")), "aa2"},
-		{"by slot", keys(v.TasksBySlot("s1", 2)), "aa1"},
 		{"revisions", keys(v.Revisions("s1")), "s1.9 s1.10"},
 		{"prefix", keys(v.ByIDPrefix(KindTask, "aa", 0)), "aa1 aa2"},
 		{"prefix with limit", keys(v.ByIDPrefix(KindTask, "a", 1)), "aa1"},

@@ -13,8 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/devices"
 )
 
-// TaskLabels are the labels of a service that become labels of its containers, where they may also be written. They
-// wait for level 3, at least: version 0.2 would ignore them.
+// TaskLabels are the labels of a service that become labels of its containers, where they may also be written.
 var TaskLabels = []string{
 	LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop, LabelSecretEnv, LabelSwap, LabelSwappiness,
 	devices.Label,

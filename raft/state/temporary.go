@@ -1,6 +1,5 @@
 package state
 
 // LabelTemporary marks the service that `run` creates to run a one-off command of a Compose service in an inactive
-// profile. Deploys ignore it, and the leader removes it if its client does not. It lacks LabelPrefix, so that managers
-// of 0.4 accept it.
+// profile. Deploys ignore it, and the leader removes it if its client does not.
 const LabelTemporary = "meshswarm-stack.temporary"

@@ -18,7 +18,7 @@ func TestVerify(t *testing.T) {
 		t.Errorf("verifying changed the object: %d, was %d", got, read)
 	}
 	batch := Batch{Ops: []Op{verify}}
-	data, err := batch.Encode(1)
+	data, err := batch.Encode(Level)
 	if err != nil {
 		t.Fatal(err)
 	}

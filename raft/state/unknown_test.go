@@ -66,7 +66,7 @@ func TestUnknownFieldsStay(t *testing.T) {
 				next := s.View().ByIDPrefix(o.Kind(), "", 0)[0].CloneObject()
 				if entry, err = (Batch{
 					Ops: []Op{{Action: Update, Object: next, Expected: s.Index()}},
-				}).Encode(2); err != nil {
+				}).Encode(Level); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -6,7 +6,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // LabelUpdateOrder, whose only value is OrderAuto, has the leader choose the order for each task that it replaces:
@@ -57,6 +56,3 @@ func WhyNotBeside(spec *swarm.TaskSpec, e *swarm.EndpointSpec) string {
 	}
 	return ""
 }
-
-// WhyInTheWay tells users why a start-first update has stopped a task first.
-const WhyInTheWay = reason.WhyInTheWay

@@ -2,11 +2,8 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"slices"
-
-	"github.com/docker/docker/api/types/swarm"
 )
 
 // View is an immutable snapshot of the store. Objects are shared: never change them. Slices are the caller's, in order
@@ -64,13 +61,6 @@ func (v View) TasksByService(id string) []*Task { return v.tasks(byService, id, 
 // TasksByNode lists a node's tasks; those of no node yet for "".
 func (v View) TasksByNode(id string) []*Task { return v.tasks(byNode, id, compareIDs) }
 
-// TasksBySlot lists the tasks, past and present, of one slot of a service. It looks at all tasks of the service.
-//
-// Deprecated: Filter the result of TasksByService.
-func (v View) TasksBySlot(serviceID string, slot int) []*Task {
-	return slices.DeleteFunc(v.TasksByService(serviceID), func(t *Task) bool { return t.Slot != slot })
-}
-
 // tasks finds tasks by one of their indexes.
 func (v View) tasks(by int, value string, order func(a, b *Task) int) []*Task {
 	t := v.at.table(KindTask)
@@ -119,13 +109,6 @@ func (v View) Configs() []*Config { return list[*Config](v, KindConfig, "") }
 // ErrTaken.
 func (v View) Taken(networkID string, a netip.Addr) bool {
 	return v.owner(addrKey(networkID, a)) != ""
-}
-
-// PortOwner is the ID of the service that publishes a port in ingress mode, "" if none does.
-//
-// Deprecated: Look at the endpoints of Services. Store.Apply refuses a port that is taken.
-func (v View) PortOwner(proto swarm.PortConfigProtocol, port uint32) string {
-	return v.owner(uniqueKey{class: classPort, scope: string(proto), name: fmt.Sprint(port)})
 }
 
 // ByIDPrefix lists the objects of a kind whose keys start with pre, at most limit of them (lookups by truncated ID);

@@ -38,7 +38,7 @@ type VolumeSetReport struct {
 	Deleted bool `json:"Deleted,omitempty"`
 	// Fault is the node's entry in VolumeSet.Faults, or "" for none.
 	Fault string `json:"Fault,omitempty"`
-	// Reasons belongs to the report's texts. Nodes up to 0.4 send none, and leaders up to 0.4 ignore it.
+	// Reasons belongs to the report's texts.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 

@@ -28,7 +28,9 @@ func TestParseCopyPolicy(t *testing.T) {
 		"copies=1 failover=1m":           {Copies: 1, Every: m, Pause: 2 * s, Failover: m, MaxAge: 16 * m},
 		"copies=1 every=1h failover=1m":  {Copies: 1, Every: 60 * m, Pause: 2 * s, Failover: m, MaxAge: 181 * m},
 	} {
-		if got, err := ParseCopyPolicy(copyLabels(text)); err != nil || got != want {
+		got, err := ParseCopyPolicy(copyLabels(text))
+		got.AutoEvery, got.AutoPause, got.WAL = false, false, WALOff // copy_policy_test.go checks these
+		if err != nil || got != want {
 			t.Errorf("%s: %+v, %v", text, got, err)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	daemon "github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -134,7 +135,7 @@ func (d database) failOverByHand() {
 // backUp makes a backup of the only manager. restore empties that machine, and starts a new node from the backup.
 func backUp(s *Swarm) (restore func()) {
 	n, passphrase := s.Leader(), []byte("correct horse battery")
-	key, err := daemon.NewBackupKey(passphrase)
+	key, err := backup.NewKey(passphrase)
 	s.Must(err)
 	how, err := key.Request()
 	s.Must(err)
@@ -144,7 +145,7 @@ func backUp(s *Swarm) (restore func()) {
 		n.PowerOff()
 		n.awaitEnd()
 		s.Must(os.RemoveAll(n.dir))
-		_, err := daemon.Restore(s.Context(), n.dir, &file, func() ([]byte, error) { return passphrase, nil })
+		_, err := daemon.Restore(s.Context(), n.dir, &file, nil, func() ([]byte, error) { return passphrase, nil })
 		s.Must(err)
 		identity, err := secrets.LoadIdentity(filepath.Join(n.dir, datadir.Certs), nil)
 		s.Must(err)

@@ -54,7 +54,7 @@ func RestoreCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			defer lock.Close()
-			about, err := agent.RestoreFrom(c.Context, dataDir, in, storeFile,
+			about, err := agent.Restore(c.Context, dataDir, in, storeFile,
 				func() ([]byte, error) { return swarm.Passphrase(c.Context, p, from, false) })
 			if err != nil {
 				return fmt.Errorf("%s: %w", path, err)

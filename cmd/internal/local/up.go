@@ -78,7 +78,8 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 				return err
 			}
 			var err error
-			if o.Parent, err = parent.Connect(); err != nil {
+			o.Parent, err = parent.Connect(func() error { return agent.CheckTakeover(c.Context, o.DataDir) })
+			if err != nil {
 				return err
 			}
 			if err := checkProxy(p, o); err != nil {

@@ -120,6 +120,12 @@ func (u upgrade) findNodes(ctx context.Context, names []string) (steps []*upgrad
 			nodes = append(nodes, n)
 		}
 	}
+
+	// Other errors are left to the nodes, whose new agents check this again.
+	if _, err := ownapi.New(u.node).Level(ctx); errors.Is(err, ownapi.ErrOldSwarm) {
+		return nil, fmt.Errorf("%w. No node was changed", state.ErrOldSwarm)
+	}
+
 	for _, n := range nodes {
 		steps = append(steps, newUpgradeStep(n, len(names) > 0))
 	}
@@ -148,8 +154,6 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 		s.obstacle = "it is down"
 	case s.down:
 		s.skip = "it is down: upgrade it when it is back"
-	case s.from.Version == "":
-		s.obstacle = "its binary is too old for a live upgrade: install the new one there, and restart the node"
 	}
 	return s
 }
@@ -201,7 +205,7 @@ func (u upgrade) printPlan(steps []*upgradeStep) error {
 		case s.file != "":
 			action = "replace " + s.from.Path
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%.12s\t%s\n", s.name, s.role, output.Printable(cmp.Or(s.from.Version, "older")),
+		fmt.Fprintf(table, "%s\t%s\t%s\t%.12s\t%s\n", s.name, s.role, output.Printable(cmp.Or(s.from.Version, "-")),
 			output.Printable(cmp.Or(s.sum, "-")), output.Printable(action))
 	}
 	if err := table.Flush(); err != nil {

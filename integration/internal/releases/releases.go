@@ -41,3 +41,9 @@ func Program(t testing.TB, commit string) string {
 	}
 	return path
 }
+
+// Last returns the path of the last release's program.
+func Last(t testing.TB) string {
+	t.Helper()
+	return Program(t, releasedtest.Last().Commit)
+}
