@@ -1,9 +1,7 @@
 package datadir
 
 import (
-	"encoding/json"
 	"maps"
-	"os"
 	"path/filepath"
 
 	"github.com/meshswarm/meshswarm/agent/internal/journal"
@@ -29,15 +27,6 @@ func LoadAssignments(dir string, s Sealer) (state.Assignments, error) {
 func AssignmentsSaver(dir string, s Sealer) func(state.Assignments) error {
 	file := assignmentsJournal(dir, s)
 	return func(a state.Assignments) error { return file.Save(withPorts(a, portrange.Pack)) }
-}
-
-// StoredLevel returns the swarm's level as the file Node has it (config.Stored), or 0 if that cannot be read.
-func StoredLevel(dir string) int {
-	var stored struct{ Level int }
-	if text, err := os.ReadFile(filepath.Join(dir, Node)); err == nil {
-		_ = json.Unmarshal(text, &stored)
-	}
-	return stored.Level
 }
 
 // withPorts returns a copy of assignments with their lists of ports converted.
