@@ -227,8 +227,10 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]userCli
 	cluster := fc.store.View().Cluster().Clone()
 	cluster.SiteAuthority = &state.SiteAuthority{Cert: []byte("PEM"), Key: []byte(hidden)}
 	fc.change(t, cluster)
+	refused := &state.Failure{}
+	refused.SetText(reason.Sprintf("the CA refuses: %s", reason.Foreign(hidden)))
 	fc.apply(t, state.Op{Action: state.Create, Object: &state.Certificate{
-		Host: "shop.test", PrivateKey: []byte(hidden), Failure: &state.Failure{Text: "the CA refuses: " + hidden},
+		Host: "shop.test", PrivateKey: []byte(hidden), Failure: refused,
 	}})
 	fc.apply(t, state.Op{Action: state.Create, Object: &state.Deploy{Stack: "shop", Number: 1, User: "ada",
 		Services: []state.DeployedService{{Spec: service.Spec}}, Outcome: state.DeployFailed, Error: hidden}})
@@ -236,7 +238,8 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]userCli
 	node.Spec.Labels, node.Description.Engine.Labels, node.Status.Message = team, team, hidden
 	fc.change(t, node)
 	addTask(t, fc, id, "task1", 1, swarm.TaskStateRunning, swarm.TaskStateRunning, func(task *state.Task) {
-		task.NodeID, task.Status.Err = testNode, "start container: exec "+hidden
+		task.NodeID = testNode
+		task.SetMessages(task.StatusMessage(), reason.Sprintf("start container: %s", reason.Foreign("exec "+hidden)))
 	})
 	addTask(t, fc, id, "task2", 2, swarm.TaskStatePending, swarm.TaskStateRunning, func(task *state.Task) {
 		task.NodeID, task.Status.Err = "", "no suitable node ("+hidden+")"

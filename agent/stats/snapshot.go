@@ -165,14 +165,14 @@ func (s *snapshot) node(id string) ownapi.NodeStats {
 	}
 	if len(s.nodes) <= allPaths {
 		for other := range s.nodes {
-			stats.Ways[other] = ownapi.WayDirect
+			stats.Ways[other] = ownapi.DirectPath
 		}
 	}
 	for _, other := range n.report.Relayed {
-		stats.Ways[other] = ownapi.WayRelayed
+		stats.Ways[other] = ownapi.RelayedPath
 	}
 	for _, other := range n.report.Unreached {
-		stats.Ways[other] = ownapi.WayNone
+		stats.Ways[other] = ownapi.NoPath
 	}
 	delete(stats.Ways, id)
 	return stats

@@ -60,7 +60,7 @@ func TestLookup(t *testing.T) {
 	v := start(t, m)
 	for path, want := range map[string]string{
 		"explain?id=abc": `{"Value":{"Wanted":2}}`,
-		"service?id=abc": `{"Error":"404 Not Found","Missing":true}`,
+		"service?id=abc": `{"Error":"404 Not Found"}`,
 		"webhooks":       `{"Value":[{"Name":"ops"}]}`,
 		"volumes":        `{"Error":"403 Forbidden"}`,
 	} {

@@ -21,8 +21,6 @@ import (
 type answer struct {
 	Value json.RawMessage `json:",omitempty"`
 	Error string          `json:",omitempty"`
-	// Missing is set if the manager has no such route or object.
-	Missing bool `json:",omitempty"`
 	// failure is the unfiltered error, from which reduced makes Error.
 	failure reason.Message
 }
@@ -37,7 +35,7 @@ func ownClient(commands Commands, manager *client.Client) ownapi.Client {
 // reduced returns the parts of an answer that the allowlist lets the page see.
 func (a answer) reduced(list allowlist.List) answer {
 	if a.Value == nil {
-		return answer{Error: allowlist.Shown(a.failure), Missing: a.Missing}
+		return answer{Error: allowlist.Shown(a.failure)}
 	}
 	value, err := list.Reduce(a.Value)
 	if err != nil {
@@ -52,10 +50,7 @@ func ask(ctx context.Context, c ownapi.Client, path string) answer {
 	defer cancel()
 	value, err := ownapi.Get[json.RawMessage](ctx, c, path)
 	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
-		return answer{
-			failure: cmp.Or(refusal.Marked, reason.Public(refusal.Status)),
-			Missing: refusal.Code == http.StatusNotFound || refusal.Code == http.StatusNotImplemented,
-		}
+		return answer{failure: cmp.Or(refusal.Marked, reason.Public(refusal.Status))}
 	} else if err != nil {
 		return answer{failure: reason.FromError(err)}
 	}
@@ -89,13 +84,11 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	own := ownClient(s.cfg.Commands, s.watcher.manager())
-	var whole answer
+	path := ownapi.Path(what.path, id)
 	if what.path == ownapi.PathVolumes {
-		whole = ask(r.Context(), own, ownapi.Path(what.path, id, "size", "1"))
+		path = ownapi.Path(what.path, id, "size", "1")
 	}
-	if whole.Value == nil { // a manager of 0.4 refuses a viewer the sizes
-		whole = ask(r.Context(), own, ownapi.Path(what.path, id))
-	}
+	whole := ask(r.Context(), own, path)
 	_ = newSender(w).send(whole.reduced(what.list))
 }
 

@@ -71,15 +71,8 @@ func (r *reader) greet(ctx context.Context) error {
 		}
 		return errors.New("this node is not a swarm manager: name one with --host")
 	}
-	switch self := ask(ctx, r.own, ownapi.PathSelf); {
-	case self.Missing: // a version without roles
-		r.rights = ownapi.Rights{Role: ownapi.RoleAdmin, Logs: true, Exec: true}
-	case self.Error != "":
-		return errors.New(self.Error)
-	default:
-		if err := json.Unmarshal(self.Value, &r.rights); err != nil {
-			return fmt.Errorf("read your permissions: %w", err)
-		}
+	if r.rights, err = r.own.Self(ctx); err != nil {
+		return fmt.Errorf("read your permissions: %w", err)
 	}
 	machine, _ := r.own.Machine(ctx) // it needs no leader; info has the name of the engine's machine
 	r.name = cmp.Or(machine.Hostname, info.Name)

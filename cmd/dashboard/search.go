@@ -44,10 +44,7 @@ func (s *Server) search(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		result, err = searchLogs(r.Context(), ownClient(s.cfg.Commands, s.watcher.manager()), q)
 	}
-	switch {
-	case ownapi.StatusOf(err) == http.StatusNotFound:
-		result.Error = "This manager keeps no logs to search. It will after meshswarm upgrade."
-	case err != nil:
+	if err != nil {
 		result.Error = err.Error()
 	}
 	_ = newSender(w).send(result)

@@ -16,8 +16,8 @@ func TestSearch(t *testing.T) {
 		}
 		return result
 	}
-	if got := search("stack=shop"); !strings.Contains(got.Error, "meshswarm upgrade") {
-		t.Errorf("with a manager of 0.4: %+v", got)
+	if got := search("stack=shop"); !strings.Contains(got.Error, "404") {
+		t.Errorf("with a manager's error: %+v", got)
 	}
 	if got := search("since=soon"); !strings.HasPrefix(got.Error, "since:") {
 		t.Errorf("with a wrong time: %+v", got)

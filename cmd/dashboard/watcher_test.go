@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -51,11 +52,13 @@ func TestStreamSendsChanges(t *testing.T) {
 	stream := v.stream()
 	first := until(t, stream, `"live"`)
 	if len(first["tasks"]) != len(tasks) || first["unread"]["secrets"] == nil ||
-		!strings.Contains(string(first["stats"][""]), `"Missing":true`) ||
+		!strings.Contains(string(first["stats"][""]), `"Error":"404 Not Found"`) ||
 		!strings.Contains(string(first["rights"][""]), `"admin"`) {
 		t.Errorf("the first message is %s", encode(first))
 	}
-	changed := append([]swarm.Task{{ID: "task1", Status: swarm.TaskStatus{Err: "sandbox died"}}}, tasks[2:]...)
+	died := swarm.Task{ID: "task1", Status: swarm.TaskStatus{Err: "sandbox died"}}
+	died.Labels = reason.Labeled(nil, reason.Public(died.Status.Err))
+	changed := append([]swarm.Task{died}, tasks[2:]...)
 	m.set("/tasks", changed)
 	delta := until(t, stream, "sandbox died")
 	if len(delta) != 1 || len(delta["tasks"]) != 2 || string(delta["tasks"]["task0"]) != "null" {
@@ -182,7 +185,8 @@ func TestNoLeader(t *testing.T) {
 // TestPageGetsNoValues: what users keep in variables, arguments, labels and configs does not reach an admin's browser,
 // and neither does what errors quote. Objects without any field have rows too.
 func TestPageGetsNoValues(t *testing.T) {
-	const hidden, failure = "HIDDEN", "post_start failed: sh: exit code 3: HIDDEN"
+	const hidden = "HIDDEN"
+	failure := reason.Sprintf("post_start failed: %s", reason.Private("sh: exit code 3: "+hidden))
 	words, labels := []string{hidden}, map[string]string{state.LabelPreStart: hidden, "team": hidden}
 	task := swarm.TaskSpec{
 		ContainerSpec: &swarm.ContainerSpec{Image: "web", Env: words, Args: words, Command: words},
@@ -196,7 +200,10 @@ func TestPageGetsNoValues(t *testing.T) {
 		{}, {ID: "a", Spec: spec, PreviousSpec: &spec, ServiceStatus: &swarm.ServiceStatus{DesiredTasks: 1}},
 	})
 	m.set("/tasks", []swarm.Task{
-		{}, {ID: "b", ServiceID: "a", Spec: task, Status: swarm.TaskStatus{State: swarm.TaskStateFailed, Err: failure}},
+		{}, {
+			ID: "b", ServiceID: "a", Spec: task, Annotations: swarm.Annotations{Labels: reason.Labeled(nil, failure)},
+			Status: swarm.TaskStatus{State: swarm.TaskStateFailed, Err: failure.String()},
+		},
 	})
 	m.set("/configs", []swarm.Config{{Spec: swarm.ConfigSpec{Annotations: named, Data: []byte(hidden)}}})
 	set := &state.VolumeSet{ID: "set", Users: []state.VolumeUser{{Before: hidden}}}

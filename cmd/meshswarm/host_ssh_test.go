@@ -22,14 +22,13 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
-// countingSSH runs the remote command here, and notes its process. The machine "released" knows no streams.
+// countingSSH runs the remote command here, and notes its process.
 const countingSSH = `#!/bin/sh
 [ $1 != -G ] || exit 0
 echo $$ >>"$HOME/logins"
 for command; do :; done
 case "$*" in
 *"-- away "*) echo "ssh: connect to host away: No route to host" >&2; exit 255 ;;
-*"-- released "*) command=${command% streams} ;;
 esac
 echo welcome
 eval "exec $command"
@@ -179,14 +178,6 @@ func TestOneLogin(t *testing.T) {
 		wantEcho(t, dial, 1)
 		wantLogins(2)
 		open("e") // the command leaves it open
-	})
-	asCommand(t, "ssh://released"+ln.Addr().String(), func(dial func() (net.Conn, error)) {
-		wantEcho(t, dial, 1<<20)
-		wantEcho(t, dial, 1)
-		wantLogins(4)
-		if _, err := dial(); err != nil { // left open, too
-			t.Error(err)
-		}
 	})
 	for _, id := range logins() {
 		if signalLogin(id, 0) == nil {

@@ -25,6 +25,7 @@ func TestOverTCP(t *testing.T) {
 			`"TaskTemplate":{"ContainerSpec":{"TTY":true}}}}`,
 		"services/s1/logs":               "hello",
 		"tasks":                          `[{"ID":"t1","Slot":1,"Status":{"State":"running"}}]`,
+		"meshswarm/services/web/egress":  `{}`,
 		"meshswarm/services/web/explain": `{"Service":"web","Mode":"replicated","Summary":"fine"}`,
 		"meshswarm/tasks/t1/engine/v1.51/containers/task/top": `{"Titles":["PID"],"Processes":[["7"]]}`,
 	} {

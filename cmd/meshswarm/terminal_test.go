@@ -23,8 +23,8 @@ func oddNode(t *testing.T) *nodetest.Node {
 		"TaskTemplate":{"ContainerSpec":{"Env":["` + odd + `"],"Secrets":[{"SecretName":"key"}]}},
 		"Mode":{"Global":{}}}}`
 	task := `{"ID":"t1","ServiceID":"s1","NodeID":"n1","Status":{"Err":"` + odd + `"}}`
-	line := "com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1 " +
-		"\x1b[31mred\x1b[0m a\x1b]0;TITLE\a\n"
+	const printed = "\x1b[31mred\x1b[0m a\x1b]0;TITLE\a\n"
+	line := "com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1 " + printed
 	dir, err := os.MkdirTemp("", "ms") // short, for the socket
 	if err != nil {
 		t.Fatal(err)
@@ -37,6 +37,8 @@ func oddNode(t *testing.T) *nodetest.Node {
 		"services/broken":  "HTTP 500\n" + `{"message":"` + odd + `"}`,
 		"services/s1/logs": string(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(line)))) + line,
 		"info":             `{"Name":"n1","Swarm":{"NodeID":"n1","LocalNodeState":"active"}}`,
+
+		"meshswarm/stacks/a\x1b]0;TITLE\a\nforged/logs": "t 1\ns 0 {}\no 0 1 " + printed + ". end\n",
 	} {
 		path := filepath.Join(dir, "GET", name+".json")
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -94,6 +96,8 @@ func TestTerminalGetsText(t *testing.T) {
 		"secret inspect -f {{.Spec}} key": {text, code},
 		"service inspect broken":          {text, text},
 		"logs s1":                         {"\x1b[31mred\x1b[0m " + text, code},
+		"service logs s1":                 {"\x1b[31mred\x1b[0m " + text, code},
+		"service logs --raw s1":           {code, code},
 		"logs --raw s1":                   {code, code},
 	} {
 		for terminal, want := range map[bool]string{true: want.terminal, false: want.pipe} {

@@ -21,7 +21,7 @@ func TestGapProblems(t *testing.T) {
 		stats := ownapi.Stats{
 			Backups: &state.BackupStatus{}, BackupGaps: []state.BackupGap{{Cause: cause, Name: "x", Service: "app"}},
 		}
-		p := append(Problems(nil, nil, nil, stats, now), Problem{})[0]
+		p := append(problemsOf(nil, nil, nil, stats, now), Problem{})[0]
 		if p.Kind == KindSwarm {
 			t.Fatalf("%s: %+v", cause, p)
 		}
@@ -40,7 +40,7 @@ func TestBackupWithoutVolumesIsOneProblem(t *testing.T) {
 	var last Problem
 	for _, name := range strings.Fields("a b c d e f g") {
 		stats.BackupGaps = append(stats.BackupGaps, state.BackupGap{Cause: state.GapStateOnly, Name: name})
-		for _, last = range Problems(nil, nil, nil, stats, now) {
+		for _, last = range problemsOf(nil, nil, nil, stats, now) {
 			keys[last.Key()] = true
 		}
 	}

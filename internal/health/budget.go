@@ -13,11 +13,7 @@ import (
 // budgetProblems finds the nodes that refuse or drop traffic for lack of room.
 func budgetProblems(nodes []swarm.Node, services []swarm.Service, stats []ownapi.NodeStats) (found []Problem) {
 	for _, n := range stats {
-		shortages := n.Shortages
-		if len(shortages) == 0 && n.TrafficBudget.Refusing { // a node of 0.5 names no cause
-			shortages = []ownapi.Shortage{{Cause: string(budget.NoMemory)}}
-		}
-		for _, s := range shortages {
+		for _, s := range n.Shortages {
 			p := nodeWarning(nodes, n.ID, "traffic budget")
 			p.Text = shortageText(s, serviceWords(services, s.Service), size(n.TrafficBudget.Size))
 			p.Command = "meshswarm node logs " + nodeWord(nodes, p)

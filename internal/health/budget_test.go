@@ -14,18 +14,20 @@ import (
 func TestBudgetProblems(t *testing.T) {
 	nodes := []swarm.Node{{ID: "n1", Description: swarm.NodeDescription{Hostname: "small"}}}
 	for name, tc := range map[string]struct {
-		budget ownapi.TrafficBudget
-		want   string
+		budget    ownapi.TrafficBudget
+		shortages []ownapi.Shortage
+		want      string
 	}{
-		"an older node":     {},
+		"no budget":         {},
 		"refusals long ago": {budget: ownapi.TrafficBudget{Size: 128 << 20, Used: 127 << 20, Refusals: 9}},
 		"refusals now": {
-			ownapi.TrafficBudget{Size: 128 << 20, Used: 96 << 20, Refusals: 9, Refusing: true}, "(128MiB)",
+			ownapi.TrafficBudget{Size: 128 << 20, Used: 96 << 20, Refusals: 9, Refusing: true},
+			[]ownapi.Shortage{{Cause: string(budget.NoMemory)}}, "(128MiB)",
 		},
 	} {
-		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", TrafficBudget: tc.budget}}}
+		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", TrafficBudget: tc.budget, Shortages: tc.shortages}}}
 		var got Problem
-		for _, p := range Problems(nodes, nil, nil, stats, time.Now()) {
+		for _, p := range problemsOf(nodes, nil, nil, stats, time.Now()) {
 			if p.Topic == "traffic budget" {
 				got = p
 			}

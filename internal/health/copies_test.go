@@ -185,7 +185,7 @@ func TestMoveIsNoProblem(t *testing.T) {
 		c.set.Volumes, c.set.Users, c.set.Holder = []string{"data"}, []state.VolumeUser{{Service: c.user}}, "id1"
 		s := swarm.Service{ID: "s", ServiceStatus: &swarm.ServiceStatus{DesiredTasks: 1}}
 		s.Spec.Name = "db"
-		got := Problems([]swarm.Node{node("a", swarm.NodeStateReady, "")}, []swarm.Service{s},
+		got := problemsOf([]swarm.Node{node("a", swarm.NodeStateReady, "")}, []swarm.Service{s},
 			[]swarm.Task{task(1, swarm.TaskStatePending, c.minutes, "waits")},
 			ownapi.Stats{VolumeSets: []*state.VolumeSet{&c.set}}, now)
 		if len(got) == 0 || got[0].Severity != c.want {

@@ -161,7 +161,7 @@ func PathsOn(nodeID string, paths []state.NodePath) (out []string) {
 				"exists only on this node", p.Volume, p.Service, p.Path)))
 		case p.Kind == state.PathKept:
 			out = append(out, OneLine(fmt.Sprintf("volume %s holds the files of %s in %s, and exists only on "+
-				"this node: it moves when a drain moves its task, unless a node still runs 0.4",
+				"this node: it moves when a drain moves its task",
 				p.Volume, p.Service, p.Path)))
 		}
 	}

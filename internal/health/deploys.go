@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -12,17 +11,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// deployProblems names the stacks whose last deploy has failed, or has stopped halfway.
+// deployProblems names the stacks whose last deploy has failed.
 func deployProblems(stats ownapi.Stats) (found []Problem) {
 	for _, d := range stats.FailedDeploys {
 		found = append(found, failedDeploy(d))
-	}
-	for _, stack := range slices.Sorted(maps.Keys(stats.LeftBehind)) {
-		found = append(found, Problem{
-			Severity: Warning, Kind: KindSwarm, Topic: "deploy " + stack, Command: "meshswarm stack history " + stack,
-			Text: fmt.Sprintf("has an unfinished deploy of stack %s, which has not reached %s: unless the deploy is "+
-				"still running, deploy again or roll back", stack, strings.Join(stats.LeftBehind[stack], ", ")),
-		})
 	}
 	return found
 }

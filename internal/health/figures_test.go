@@ -66,7 +66,7 @@ func TestClientsRaiseNoAlarm(t *testing.T) {
 		want string
 	}{
 		"abandoned requests":           {ownapi.SiteStats{Abandoned: 1}, ""},
-		"the guess of a 0.4 manager":   {ownapi.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
+		"a task without timeouts":      {ownapi.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
 		"a limit of the node":          {ownapi.SiteStats{Errors: 1, Cause: ownapi.CauseNode}, ""},
 		"one client's errors":          {ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
 		"one client's timeouts":        {ownapi.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},

@@ -14,7 +14,7 @@ import (
 func TestLoneImage(t *testing.T) {
 	nodes := []swarm.Node{{ID: "n1", Description: swarm.NodeDescription{Hostname: "vm1"}}}
 	stats := ownapi.Stats{LoneImages: []ownapi.LoneImage{{Image: "db:1@sha256:00", NodeID: "n1", Error: "no space"}}}
-	for _, p := range Problems(nodes, nil, nil, stats, time.Now()) {
+	for _, p := range problemsOf(nodes, nil, nil, stats, time.Now()) {
 		if p.Name == "vm1" && p.Severity == Warning && strings.Contains(p.Text, "only copy of image db:1, ") &&
 			strings.Contains(p.Text, "no space") {
 			return
@@ -26,7 +26,7 @@ func TestLoneImage(t *testing.T) {
 func TestRefusedLogin(t *testing.T) {
 	services := []swarm.Service{{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "app"}}}}
 	stats := ownapi.Stats{RefusedLogins: []ownapi.RefusedLogin{{ServiceID: "gone"}, {ServiceID: "s", Error: "expired"}}}
-	for _, p := range Problems(nil, services, nil, stats, time.Now()) {
+	for _, p := range problemsOf(nil, services, nil, stats, time.Now()) {
 		if p.Name == "app" && p.Severity == Warning && strings.Contains(p.Text, "(expired)") &&
 			p.Command == "meshswarm service update --with-registry-auth app" {
 			return

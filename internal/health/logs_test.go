@@ -14,7 +14,7 @@ func TestLogsNotKept(t *testing.T) {
 		ownapi.LogsWriteFailed: "lost with their tasks | meshswarm node logs n1",
 	} {
 		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", LogsNotKept: cause}}}
-		got := strings.Join(lines(Problems(nil, nil, nil, stats, now)), "\n")
+		got := strings.Join(lines(problemsOf(nil, nil, nil, stats, now)), "\n")
 		if !strings.HasSuffix(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q: %s", cause, got)
 		}

@@ -51,7 +51,7 @@ func nodeProblems(n swarm.Node, names map[string]int, tasks []swarm.Task) []Prob
 		word = n.ID
 	}
 	p.Command = "meshswarm node inspect --pretty " + word
-	if WithoutTasks(&n) { // a manager of 0.3 calls it disconnected
+	if WithoutTasks(&n) { // that it can start no container is no problem
 		n.Status = swarm.NodeStatus{State: swarm.NodeStateReady}
 	}
 	switch message := n.Status.Message; {

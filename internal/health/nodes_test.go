@@ -18,7 +18,7 @@ func TestWrongClock(t *testing.T) {
 	}}
 	for ahead, want := range map[float64]string{0: "", 600: "10 minutes ahead of", -1800: "30 minutes behind"} {
 		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", ClockAhead: ahead}}}
-		got := Problems(nodes, nil, nil, stats, time.Now())
+		got := problemsOf(nodes, nil, nil, stats, time.Now())
 		if (len(got) == 0) != (want == "") ||
 			(want != "" && (got[0].Name != "vm1" || !strings.Contains(got[0].Text, want))) {
 			t.Errorf("%v s: %+v, want %q", ahead, got, want)
@@ -39,7 +39,7 @@ func TestNodeThatCanStartNoContainer(t *testing.T) {
 			Description: swarm.NodeDescription{Hostname: "vm1"},
 			Status:      swarm.NodeStatus{State: swarm.NodeStateDisconnected, Message: state.NoStart + ": noexec"},
 		}}
-		if got := lines(Problems(nodes, nil, nil, ownapi.Stats{}, time.Now())); len(got) != 1 || got[0] != want {
+		if got := lines(problemsOf(nodes, nil, nil, ownapi.Stats{}, time.Now())); len(got) != 1 || got[0] != want {
 			t.Errorf("%s: %q, want %q", availability, got, want)
 		}
 	}

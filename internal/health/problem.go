@@ -12,7 +12,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/fvbommel/sortorder"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
@@ -72,17 +71,10 @@ func NoLeader() Problem {
 	}
 }
 
-// Problems returns the problems of a Swarm that has only these parts.
-func Problems(
-	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats ownapi.Stats, now time.Time,
-) []Problem {
-	return Swarm{Nodes: nodes, Services: services, Tasks: tasks, Stats: stats}.Problems(now)
-}
-
 // Problems returns the swarm's problems, the worst first.
 func (s Swarm) Problems(now time.Time) []Problem {
 	nodes, services, tasks, stats := s.Nodes, s.Services, s.Tasks, withoutFollowedAdvice(s.Stats)
-	found := slices.Concat(managerProblems(nodes), metricsProblems(stats), writerProblems(nodes, services, tasks))
+	found := slices.Concat(managerProblems(nodes), metricsProblems(stats))
 	names, described := map[string]int{}, map[string]*swarm.NodeDescription{}
 	for _, n := range nodes {
 		names[n.Description.Hostname]++

@@ -68,7 +68,7 @@ func TestNodes(t *testing.T) {
 			[]swarm.Node{node("x; reboot", swarm.NodeStateDown, "a\x1b[2J\nb\u202e")},
 			[]string{"error node x; reboot is down: a [2J b | meshswarm node inspect --pretty id1"}},
 	} {
-		if diff := cmp.Diff(tc.want, lines(Problems(tc.nodes, nil, nil, ownapi.Stats{}, now))); diff != "" {
+		if diff := cmp.Diff(tc.want, lines(problemsOf(tc.nodes, nil, nil, ownapi.Stats{}, now))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -142,7 +142,7 @@ func TestServices(t *testing.T) {
 		if tc.want != "" {
 			want = []string{tc.want}
 		}
-		found := Problems(nil, []swarm.Service{s}, tc.tasks, ownapi.Stats{}, now)
+		found := problemsOf(nil, []swarm.Service{s}, tc.tasks, ownapi.Stats{}, now)
 		if diff := cmp.Diff(want, lines(found)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
@@ -176,8 +176,15 @@ func TestFigures(t *testing.T) {
 		"[warning swarm  cannot collect metrics on this manager: in use | meshswarm node logs " +
 			"self]": {MetricsError: "in use"},
 	} {
-		if got := fmt.Sprint(lines(Problems(nil, services, nil, stats, now))); got != want {
+		if got := fmt.Sprint(lines(problemsOf(nil, services, nil, stats, now))); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
+}
+
+// problemsOf returns the problems of a Swarm that has only these parts.
+func problemsOf(
+	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats ownapi.Stats, now time.Time,
+) []Problem {
+	return Swarm{Nodes: nodes, Services: services, Tasks: tasks, Stats: stats}.Problems(now)
 }

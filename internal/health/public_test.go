@@ -11,23 +11,25 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestPublic: each problem is still there and names its cause, even one that depends on hidden fields.
 func TestPublic(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	failed := func(err string) func(*Swarm) {
+	failed := func(err reason.Message) func(*Swarm) {
 		return func(s *Swarm) {
 			s.Services[0].ServiceStatus = &swarm.ServiceStatus{DesiredTasks: 1}
 			s.Tasks = []swarm.Task{{ServiceID: "s", Slot: 1, DesiredState: swarm.TaskStateShutdown,
-				Status: swarm.TaskStatus{Timestamp: now, State: swarm.TaskStateFailed, Err: err}}}
+				Status: swarm.TaskStatus{Timestamp: now, State: swarm.TaskStateFailed, Err: err.String()}}}
+			s.Tasks[0].Labels = reason.Labeled(nil, err)
 		}
 	}
 	for want, change := range map[string]func(*Swarm){
 		"runs 0 of 1 tasks: post_start failed: exit code 3 " + allowlist.Hidden: failed(
-			"post_start failed: hunter2: exit code 3: hunter2"),
-		"runs 0 of 1 tasks: non-zero exit (2)": failed("task: non-zero exit (2)"),
+			reason.Sprintf("post_start failed: %s", reason.Private("hunter2: exit code 3: hunter2"))),
+		"runs 0 of 1 tasks: non-zero exit (2)": failed(reason.Public("task: non-zero exit (2)").As(reason.Exited)),
 		"has a failing disk (input/output error " + allowlist.Hidden + "): repair or replace it": func(s *Swarm) {
 			s.Stats.FailingDisks = map[string]string{"n": "write /hunter2: input/output error"}
 		},

@@ -20,7 +20,7 @@ func TestShortage(t *testing.T) {
 		stats ownapi.NodeStats
 		want  string // the beginning of the problem
 	}{
-		"an older node":         {},
+		"no figures":            {},
 		"a large disk at 99 %":  {stats: disk(ownapi.Disk{Free: 20 * gb, Size: 2000 * gb})},
 		"a small disk at 50 %":  {stats: disk(ownapi.Disk{Free: 50 * mb, Size: 100 * mb})},
 		"a usual disk at 92 %":  {disk(ownapi.Disk{Free: 2 * gb, Size: 25 * gb}), "warning 2GiB of 25GiB"},
@@ -36,7 +36,7 @@ func TestShortage(t *testing.T) {
 	} {
 		c.stats.ID = "id1"
 		nodes := []swarm.Node{node("a", swarm.NodeStateReady, "")}
-		got := lines(Problems(nodes, nil, nil, ownapi.Stats{Nodes: []ownapi.NodeStats{c.stats}}, now))
+		got := lines(problemsOf(nodes, nil, nil, ownapi.Stats{Nodes: []ownapi.NodeStats{c.stats}}, now))
 		if len(got) != min(len(c.want), 1) || !strings.HasPrefix(short.Replace(strings.Join(got, "")), c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}

@@ -46,7 +46,7 @@ func Read(ctx context.Context, lists Lists, manager ownapi.Client, stats *ownapi
 	if stats != nil {
 		s.Stats = *stats
 	} else {
-		s.Stats, _ = manager.Stats(ctx) // older managers have none
+		s.Stats, _ = manager.Stats(ctx) // the other problems are worth showing without them
 	}
 	s.Nodes = withUnheard(s.Nodes, s.Stats.Restored)
 	return s, nil

@@ -34,7 +34,7 @@ func TestNoDecisionByText(t *testing.T) {
 
 // textReaders are the functions that recognize a message by its words, as older releases need.
 var textReaders = []string{
-	"reason.FromText", "allowlist.Text", "access.Text", "rule.ErrorText",
+	"reason.FromText",
 }
 
 // mayReadText has the files that may call them, each with the reason. Other code reaches them only through
@@ -86,7 +86,7 @@ func isUnmarkedText(element ast.Expr) bool {
 
 func TestMarkRuleFindsViolations(t *testing.T) {
 	for expression, want := range map[string]bool{
-		`allowlist.Text(err.Error())`:                    true,
+		`reason.FromText(err.Error())`:                   true,
 		`reason.FromText(f.EngineError)`:                 true,
 		`swarm.NodeStatus{Message: "heartbeat failure"}`: true,
 		`swarm.TaskStatus{Message: "created"}`:           false,

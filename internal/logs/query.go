@@ -34,9 +34,8 @@ type Query struct {
 	Status string
 	// Since and Until are inclusive.
 	Since, Until time.Time
-	// NodeSince has a later Since for some nodes. It only saves work: managers of 0.5 ignore it. It is a pointer
-	// because a released Query is comparable.
-	NodeSince *NodeTimes
+	// NodeSince has a later Since for some nodes. It only saves work.
+	NodeSince NodeTimes
 	// Grep is a text that a line contains. IgnoreCase applies to the letters of ASCII.
 	Grep       string
 	IgnoreCase bool
@@ -50,13 +49,6 @@ type Query struct {
 
 // NodeTimes has a time for each node's ID.
 type NodeTimes map[string]time.Time
-
-func (q *Query) nodeTimes() NodeTimes {
-	if q.NodeSince == nil {
-		return nil
-	}
-	return *q.NodeSince
-}
 
 // Selects reports whether the query is about a source.
 func (q *Query) Selects(s *Source) bool {
@@ -102,7 +94,7 @@ func (q *Query) Unfiltered() Query {
 func (q *Query) OnNode(id string) Query {
 	own := *q
 	own.NodeSince = nil
-	if since := q.nodeTimes()[id]; since.After(q.Since) {
+	if since := q.NodeSince[id]; since.After(q.Since) {
 		own.Since = since
 	}
 	return own
@@ -122,10 +114,9 @@ func (q *Query) Values() url.Values {
 	set("site", q.Site, q.Site != "")
 	set("status", q.Status, q.Status != "")
 	set("deploy", strconv.Itoa(q.Deploy), q.Deploy != 0)
-	set("since", q.Since.UTC().Format(time.RFC3339Nano), !q.Since.IsZero() || len(q.nodeTimes()) > 0)
-	// These are further values, because a manager of 0.5 refuses a viewer's request with a parameter that it lacks.
-	for _, node := range slices.Sorted(maps.Keys(q.nodeTimes())) {
-		v.Add("since", q.nodeTimes()[node].UTC().Format(time.RFC3339Nano)+"@"+node)
+	set("since", q.Since.UTC().Format(time.RFC3339Nano), !q.Since.IsZero() || len(q.NodeSince) > 0)
+	for _, node := range slices.Sorted(maps.Keys(q.NodeSince)) {
+		v.Add("since", q.NodeSince[node].UTC().Format(time.RFC3339Nano)+"@"+node)
 	}
 	set("until", q.Until.UTC().Format(time.RFC3339Nano), !q.Until.IsZero())
 	set("grep", q.Grep, q.Grep != "")
@@ -188,7 +179,7 @@ func ParseQuery(stack string, v url.Values) (q Query, err error) {
 }
 
 // parseNodeSince reads the values of since after the first.
-func parseNodeSince(values []string) (*NodeTimes, error) {
+func parseNodeSince(values []string) (NodeTimes, error) {
 	if len(values) < 2 {
 		return nil, nil
 	}
@@ -201,7 +192,7 @@ func parseNodeSince(values []string) (*NodeTimes, error) {
 		}
 		byNode[node] = since
 	}
-	return &byNode, nil
+	return byNode, nil
 }
 
 func (q *Query) parseContext(v url.Values) error {

@@ -21,7 +21,7 @@ import (
 //	t UNIXNANO                a manager's time: its first record, and then once in each Heartbeat
 //	z done                    a manager's last record with Query.Follow, if there can be no more lines
 //
-// Readers skip records with other letters. Managers of 0.5 send neither t nor z.
+// Readers skip records with other letters.
 const (
 	timeRecord   = 't'
 	doneRecord   = 'z'

@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// PathUpdateUser changes a user, whose access file stays valid. It needs feature.UserUpdates.
+// PathUpdateUser changes a user, whose access file stays valid.
 const PathUpdateUser = PathUser + "/update"
 
 // ExpiryNotice is how long before and after its end an access is reported.

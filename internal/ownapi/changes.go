@@ -41,7 +41,7 @@ type Refusal struct {
 	Message string `json:"Message"`
 	// Reasons belongs to Message.
 	Reasons reason.Table `json:"Reasons,omitempty"`
-	// Route and Option are those of a state.SiteError, if a site was refused. Managers before 0.5 send neither.
+	// Route and Option are those of a state.SiteError, if a site was refused.
 	Route  string `json:"Route,omitempty"`
 	Option string `json:"Option,omitempty"`
 }

@@ -9,8 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The paths of the deploys that the leader carries out. They need feature.LeaderDeploys; see NoHistory for their
-// errors.
+// The paths of the deploys that the leader carries out.
 const (
 	PathSubmitDeploy   = "/meshswarm/stacks/{name}/submit"
 	PathDeployProgress = "/meshswarm/stacks/{name}/progress"

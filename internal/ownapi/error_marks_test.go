@@ -17,7 +17,7 @@ import (
 // TestErrorMarks: a node's error keeps its marks in both clients, and Docker's client returns what it always has.
 func TestErrorMarks(t *testing.T) {
 	marked := reason.Sprintf("cannot read %s", reason.Private("/srv")).As(reason.TakenByService)
-	for name, want := range map[string]reason.Message{"today": marked, "older": reason.FromText(marked.String())} {
+	for name, want := range map[string]reason.Message{"marked": marked, "no header": reason.Foreign(marked.String())} {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				if want == marked {

@@ -7,7 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Command lines and managers of released versions understand a node's responses.
+// The command and the managers of the last release understand a node's responses.
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "state", goldentest.JSON[StateDigest]())
 	goldentest.Check(t, "peers", goldentest.JSON[[]PeerProbe]())
@@ -41,8 +41,6 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "stats-service", goldentest.JSON[ServiceHistory]())
 	goldentest.Check(t, "stats-node", goldentest.JSON[NodeHistory]())
 	goldentest.Check(t, "webhook-spec", goldentest.JSON[WebhookSpec]())
-	goldentest.Check(t, "deploy-spec", goldentest.JSON[DeploySpec]())
-	goldentest.Check(t, "deploy-end", goldentest.JSON[DeployEnd]())
 	goldentest.Check(t, "deploy-request", goldentest.JSON[DeployRequest]())
 	goldentest.Check(t, "stack-check", goldentest.JSON[StackCheck]())
 	goldentest.Check(t, "stack-volume", goldentest.JSON[StackVolume]())

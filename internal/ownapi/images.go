@@ -17,7 +17,7 @@ const (
 	PathRecordImage = "/meshswarm/images/record"
 )
 
-// BuildOfDeploy is the build ID with which a deploy marks its builds. It needs feature.ImageRecords.
+// BuildOfDeploy is the build ID with which a deploy marks its builds.
 const BuildOfDeploy = "meshswarm-deploy"
 
 // AnnotationLost is in the descriptor of a tag's newest build if no node that is up has the image. Its value names the

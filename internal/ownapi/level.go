@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -18,9 +19,11 @@ const LevelHeader = "X-Meshswarm-Level"
 const levelTimeout = 2 * time.Second
 
 // ErrOldSwarm is the error for a swarm below state.Oldest.
-var ErrOldSwarm = errors.New("this swarm has nodes older than meshswarm " + state.OldestRelease + ", which this " +
-	"command no longer supports: upgrade all nodes to " + state.OldestRelease + " first, or use the command of " +
-	"the swarm's version")
+var ErrOldSwarm = reason.Errorf("this swarm has nodes older than meshswarm %[1]s, which this command no longer "+
+	"supports: upgrade all nodes to %[1]s first, or use the command of the swarm's version", state.OldestRelease)
+
+// errNoNode is the error for a server without PathIndex, which all versions of meshswarm have.
+var errNoNode = errors.New("this is not a meshswarm node: name one with --host, and not a container engine")
 
 // Level asks the leader for the swarm's level, from which package feature tells what the swarm supports. It returns
 // ErrOldSwarm instead of a level below state.Oldest.
@@ -30,7 +33,7 @@ var ErrOldSwarm = errors.New("this swarm has nodes older than meshswarm " + stat
 func (c Client) Level(ctx context.Context) (int, error) {
 	response, err := c.do(ctx, http.MethodGet, PathIndex, nil)
 	if IsUnknownRoute(err) {
-		return 0, ErrOldSwarm
+		return 0, errNoNode
 	}
 	if err != nil {
 		return 0, err

@@ -60,7 +60,7 @@ func TestLevel(t *testing.T) {
 		"no leader":        {index: noLeader},
 		"an old node":      {index: atLevel(state.Oldest - 1), isOld: true},
 		"no header":        {index: noLevel, isOld: true},
-		"no route":         {index: unknownRoute, isOld: true},
+		"a plain engine":   {index: unknownRoute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := replying(t, map[string]reply{PathIndex: c.index}).Level(t.Context())
@@ -84,7 +84,7 @@ func TestUnknownRouteOfOldSwarm(t *testing.T) {
 		"a missing object":    {stats: reply{status: http.StatusNotFound, message: "no such node"}, wantStatus: 404},
 		"an old leader":       {stats: unknownRoute, index: noLevel, isOld: true},
 		"an old node":         {stats: unknownRoute, index: atLevel(state.Oldest - 1), isOld: true},
-		"none of the routes":  {stats: unknownRoute, index: unknownRoute, isOld: true},
+		"a plain engine":      {stats: unknownRoute, index: unknownRoute, wantStatus: 404},
 		"a supported swarm":   {stats: unknownRoute, index: atLevel(state.Oldest), wantStatus: 404},
 		"no leader to answer": {stats: unknownRoute, index: noLeader, wantStatus: 404},
 	} {

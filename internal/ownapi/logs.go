@@ -21,8 +21,7 @@ const (
 	LogsWriteFailed = "failed"
 )
 
-// Logs searches the logs of a stack, or with "" those of all services. The caller closes the stream. The status is 404
-// from a manager of 0.4, and 501 if a node of 0.4 has some of the tasks.
+// Logs searches the logs of a stack, or with "" those of all services. The caller closes the stream.
 func (c Client) Logs(ctx context.Context, stack string, query url.Values) (io.ReadCloser, error) {
 	path := PathLogs
 	if stack != "" {

@@ -2,7 +2,7 @@ package ownapi
 
 import "context"
 
-// Pace describes how well a node keeps up with its work. It is zero for a node of 0.5 or earlier.
+// Pace describes how well a node keeps up with its work.
 type Pace struct {
 	// Starved is set if the node has waited for a processor for most of the last minute.
 	Starved bool `json:"Starved,omitempty"`
@@ -16,7 +16,7 @@ type Pace struct {
 type ManagerProbe struct {
 	ID      string `json:"ID"`
 	Answers bool   `json:"Answers"`
-	// Hostname and Pace are absent if it does not answer, or runs 0.5 or earlier.
+	// Hostname and Pace are absent if it does not answer.
 	Hostname string `json:"Hostname,omitempty"`
 	Pace     Pace   `json:"Pace,omitzero"`
 }

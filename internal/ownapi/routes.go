@@ -59,7 +59,7 @@ func (c Client) State(ctx context.Context) (StateDigest, error) {
 	return Get[StateDigest](ctx, c, PathState)
 }
 
-// Index returns the index of the leader's store; "" if the manager does not say. Without a leader the status is 503.
+// Index returns the index of the leader's store. Without a leader the status is 503.
 func (c Client) Index(ctx context.Context) (string, error) {
 	response, err := c.Do(ctx, http.MethodGet, PathIndex, nil)
 	if err != nil {
@@ -177,7 +177,7 @@ func (c Client) Runs(ctx context.Context) (map[string]state.Runs, error) {
 	return Get[map[string]state.Runs](ctx, c, PathRuns)
 }
 
-// RunsOf is Runs, but asks only if one of the services has a schedule. So it works with managers of any version.
+// RunsOf is Runs, but asks only if one of the services has a schedule.
 func (c Client) RunsOf(ctx context.Context, services []swarm.Service) (map[string]state.Runs, error) {
 	for i := range services {
 		if state.Scheduled(&services[i].Spec) {
@@ -221,13 +221,9 @@ func (c Client) Volumes(ctx context.Context, f filters.Args) (VolumeList, error)
 	return c.volumes(ctx, http.MethodGet, PathVolumes, f)
 }
 
-// VolumesWithSizes is Volumes with UsageData, as far as the nodes have measured it. Nodes of 0.4 measure nothing.
+// VolumesWithSizes is Volumes with UsageData, as far as the nodes have measured it.
 func (c Client) VolumesWithSizes(ctx context.Context, f filters.Args) (VolumeList, error) {
-	list, err := c.volumes(ctx, http.MethodGet, PathVolumes, f, "size", "1")
-	if StatusOf(err) == http.StatusForbidden { // a manager of 0.4 refuses a viewer the parameter
-		return c.Volumes(ctx, f)
-	}
-	return list, err
+	return c.volumes(ctx, http.MethodGet, PathVolumes, f, "size", "1")
 }
 
 // PruneVolumes removes unused volumes of all nodes, and lists them. The filters are all, label, label! and node.

@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// PathCheckStack says what the caller may not deploy. It needs feature.Deployers.
+// PathCheckStack says what the caller may not deploy.
 const PathCheckStack = "/meshswarm/stacks/{name}/check"
 
 // maxScope limits the stacks of a deployer, and its domains.

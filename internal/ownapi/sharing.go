@@ -25,7 +25,7 @@ func ReadsTimeZone(m mount.Mount) bool {
 	return m.Type == mount.TypeBind && m.ReadOnly && isPlain && slices.Contains(TimeZoneFiles, m.Source)
 }
 
-// The routes that set LabelSharedWith. They need feature.Sharing.
+// The routes that set LabelSharedWith.
 const (
 	PathShareNetwork = "/meshswarm/networks/{id}/share"
 	PathShareSecret  = "/meshswarm/secrets/{id}/share"

@@ -17,7 +17,7 @@ type SiteStats struct {
 	// Abandoned are the requests per second whose clients have left before the response began.
 	Abandoned float64 `json:"Abandoned,omitempty"`
 	// HungTask is the ID of a task that has let several clients run into the site's timeout, and has answered none
-	// since. Cause is then CauseTimeout. A manager of 0.4 also names tasks whose clients have merely left.
+	// since. Cause is then CauseTimeout.
 	HungTask string `json:"HungTask,omitempty"`
 	// Cause is one of the constants below if that explains the last of the Errors.
 	Cause string `json:"Cause,omitempty"`
@@ -38,7 +38,7 @@ type SiteStats struct {
 // FailureWindow is the time that RecentFailures covers.
 const FailureWindow = time.Hour
 
-// RecentFailures describes the requests of a site that have failed in some way. Nodes of 0.4 report none.
+// RecentFailures describes the requests of a site that have failed in some way.
 type RecentFailures struct {
 	Count uint64 `json:"Count"`
 	// Age is the time since the latest one, in seconds, and Cause is why that has failed.
@@ -63,7 +63,7 @@ const (
 	// CauseNoTask: the service has no task that serves.
 	CauseNoTask = "no task"
 	// CauseRefused: the task refuses connections. CauseStarting: so does a new task that has not served yet.
-	// CauseUnreachable: no connection has come about in time, or no way leads to the task's node.
+	// CauseUnreachable: no connection has come about in time, or no path leads to the task's node.
 	CauseRefused     = "refused"
 	CauseStarting    = "starting"
 	CauseUnreachable = "unreachable"
@@ -94,8 +94,6 @@ type SiteCounts struct {
 	// Limited and LimitsProxy are as in SiteStats. Those requests are in none of the Buckets.
 	Limited     uint64 `json:"Limited,omitempty"`
 	LimitsProxy bool   `json:"LimitsProxy,omitempty"`
-	// Hung is a task that a node of 0.4 suspects because clients have left. Managers ignore it.
-	Hung string `json:"Hung,omitempty"`
 }
 
 // Requests returns the number of all requests, except those that a rate limit has refused.

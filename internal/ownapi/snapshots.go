@@ -97,9 +97,6 @@ func (c Client) ImportPass(
 	return imported, err
 }
 
-// ErrCannotCompare is the error of CompareStore from a manager that does not know fingerprints.
-var ErrCannotCompare = errors.New("the manager runs an older meshswarm, which cannot compare off-site stores")
-
 // CompareStore reports whether a secret describes an off-site store, with the same key and credentials. It sends only
 // the store's fingerprint.
 func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot.OffSite) (bool, error) {
@@ -108,8 +105,8 @@ func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot
 	switch {
 	case StatusOf(err) == http.StatusConflict:
 		return false, nil
-	case err == nil && !answer.Same:
-		return false, ErrCannotCompare
+	case err == nil && !answer.Same: // the manager has ignored the fingerprint
+		return false, ErrOldSwarm
 	}
 	return answer.Same, err
 }

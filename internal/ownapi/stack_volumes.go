@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// The routes for the volumes of a stack. They need feature.StackVolumes.
+// The routes for the volumes of a stack.
 const (
 	PathStackVolumes   = "/meshswarm/stacks/{name}/volumes"
 	PathDiscardVolumes = "/meshswarm/stacks/{name}/discard"

@@ -35,8 +35,6 @@ type Stats struct {
 	Rollbacks map[string]string `json:"Rollbacks,omitempty"`
 	// Reasons belongs to the texts of Rollbacks.
 	Reasons reason.Table `json:"Reasons,omitempty"`
-	// LeftBehind has, by stack, the services that an interrupted deploy did not update to their new images.
-	LeftBehind map[string][]string `json:"LeftBehind,omitempty"`
 	// FailedDeploys is absent unless the last deploy of a stack has failed.
 	FailedDeploys []FailedDeploy `json:"FailedDeploys,omitempty"`
 	// OlderDefaults has, by stack, the names of today's defaults that the stack lacks.
@@ -46,7 +44,7 @@ type Stats struct {
 	// Backups is absent unless the leader keeps backups of the swarm in an off-site store.
 	Backups *state.BackupStatus `json:"Backups,omitempty"`
 	// Restored is the time in state.LabelRestored. While it is set, the swarm only reads its off-site stores, and no
-	// node of its backup has returned. StoresWritable is set without that label. A manager of 0.5 sends neither.
+	// node of its backup has returned. StoresWritable is set without that label.
 	Restored       time.Time `json:"Restored,omitzero"`
 	StoresWritable bool      `json:"StoresWritable,omitempty"`
 	// Verification is absent until a recovery from those backups is rehearsed, or scheduled to be.
@@ -125,17 +123,17 @@ type TCPStats struct {
 	RTT float64 `json:"RTT"`
 }
 
-// The ways from one node to another in the mesh.
+// The paths from one node to another in the mesh.
 const (
-	WayDirect  = "direct"
-	WayRelayed = "relayed"
-	WayNone    = "none"
+	DirectPath  = "direct"
+	RelayedPath = "relayed"
+	NoPath      = "none"
 )
 
 // NodeStats describes a node.
 type NodeStats struct {
 	ID string `json:"ID"`
-	// Reporting is false for a node that is down, does not answer, or has an older program. The rest is zero then.
+	// Reporting is false for a node that is down or does not answer. The rest is zero then.
 	Reporting bool `json:"Reporting"`
 	// CPU is the number of cores in use on the whole machine, of Cores.
 	CPU   float64 `json:"CPU"`
@@ -160,15 +158,15 @@ type NodeStats struct {
 	// RefusedBalancer is the address of a load balancer that has connected in the last minute without the required
 	// header of the PROXY protocol.
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
-	// TrafficBudget is absent for a node of 0.4 or earlier.
+	// TrafficBudget is the memory that the node may use for traffic, and how much of it is in use.
 	TrafficBudget TrafficBudget `json:"TrafficBudget,omitzero"`
 	// Pace is absent for a worker that keeps up.
 	Pace Pace `json:"Pace,omitzero"`
-	// Shortages is absent for a node of 0.5 or earlier.
+	// Shortages is absent unless the node refuses or drops traffic for lack of room.
 	Shortages []Shortage `json:"Shortages,omitempty"`
 	// Tasks is the sum of the node's tasks.
 	Tasks Usage `json:"Tasks"`
-	// Ways has the way to each other node, by its ID. In a swarm of more than 100 nodes it has only ways that are not
+	// Ways has the path to each other node, by its ID. In a swarm of more than 100 nodes it has only paths that are not
 	// direct, at most 100.
 	Ways map[string]string `json:"Ways"`
 }

@@ -5,9 +5,8 @@ import (
 	"net/http"
 )
 
-// The paths that stop a stack and start it again. They need feature.StoppedStacks, and only record the request: the
-// leader then stops or starts the services in the order of their dependencies. state.LabelStackState shows the
-// progress.
+// The paths that stop a stack and start it again. They only record the request: the leader then stops or starts the
+// services in the order of their dependencies. state.LabelStackState shows the progress.
 const (
 	PathStopStack  = "/meshswarm/stacks/{name}/stop"
 	PathStartStack = "/meshswarm/stacks/{name}/start"

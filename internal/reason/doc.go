@@ -8,13 +8,12 @@
 //
 // Docker's types have room only for the text. The rest is stored and sent in a Table beside it, and Table.Of puts the
 // two together again. A table finds its entry by the digest of the text. So whoever overwrites a text and forgets the
-// table, as an older manager does, cannot leave a wrong reason behind. The API shows an object's table as the Label,
+// table cannot leave a wrong reason behind. The API shows an object's table as the Label,
 // and a service's only to the clients that send UserAgentToken. An error in an HTTP response has its table in the
 // Header.
 //
-// A text without an entry is one of Swarm's fixed words, or comes from an older release. For the latter, FromText
-// derives its reason, and no other function reads the words of such a message. A sentence that it matches must stay as
-// it is, because the commands and managers of those versions match it, too.
+// A text without an entry is one of Swarm's fixed words, or was stored before there were tables. For the latter,
+// FromText derives its reason, and no other function reads the words of such a message.
 //
 //	reason.go    the codes
 //	message.go   builds messages; errors.go carries them in errors

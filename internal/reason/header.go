@@ -5,23 +5,18 @@ import (
 	"net/http"
 )
 
-// Header has the Table for the error in an HTTP response, whose body has only the text. Nodes up to 0.5 do not send it,
-// and drop it from a response that they forward.
+// Header has the Table for the error in an HTTP response, whose body has only the text.
 const Header = "X-Meshswarm-Reasons"
 
-// noEntries stands for an empty table in a Header.
+// noEntries stands for an empty table in a Header. Without a Header, 0.6 would judge the error by its words.
 const noEntries = "-"
 
 // SetHeader describes the error of a response. With no message, it says that the error is another program's.
 func SetHeader(h http.Header, m Message) { h.Set(Header, cmp.Or(string(TableOf(m)), noEntries)) }
 
-// FromHeader returns the message for the text of a response's error. Only without a Header is that FromText(text).
+// FromHeader returns the message for the text of a response's error. Without an entry, it is another program's.
 func FromHeader(h http.Header, text string) Message {
-	table := Table(h.Get(Header))
-	if table == "" {
-		return FromText(text)
-	}
-	if m, ok := table.find(text); ok {
+	if m, ok := Table(h.Get(Header)).find(text); ok {
 		return m
 	}
 	return Foreign(text)

@@ -34,7 +34,7 @@ const (
 	MarkPrivate Mark = 'x'
 	// MarkForeign is for a text that nobody has judged: an engine's, a registry's, the kernel's, or any plain error.
 	MarkForeign Mark = 'f'
-	// MarkUnknown is for a text that an older release has left unmarked. Only FromText and their tables produce it.
+	// MarkUnknown is for a text that was stored without marks. Only FromText and stored tables produce it.
 	MarkUnknown Mark = 'u'
 )
 

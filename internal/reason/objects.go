@@ -12,7 +12,7 @@ const Label = "meshswarm.reasons"
 
 // UserAgentToken in a request's User-Agent asks for the Label of services. Other clients do not get it: it is part of
 // the spec there, so tools that compare specs would see a change for as long as an update is paused. The token is in
-// that header because managers of all versions forward it to the leader.
+// that header because managers forward it to the leader.
 const UserAgentToken = "meshswarm-reasons"
 
 // Labeled returns labels with the table of these messages as their Label, or without one if that is empty. It does not

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// FromText returns the message for a text that has no entry in a Table, with the reason that its words had in the
-// versions 0.1 to 0.4. The whole text has MarkUnknown.
+// FromText returns the message for a text that has no entry in a Table, with the reason that its words had. The whole
+// text has MarkUnknown. It reads stored data: objects and the headers of snapshots that 0.1 to 0.4 have written.
 //
 // This file is frozen: a new message gets its code from its writer.
 func FromText(text string) Message {
@@ -46,7 +46,7 @@ func FromText(text string) Message {
 	return m
 }
 
-// oldText is a sentence of a released version. rest matches what follows its prefix, and may have the groups id, port
+// oldText is a stored sentence. rest matches what follows its prefix, and may have the groups id, port
 // and cause.
 type oldText struct {
 	code   Code
@@ -97,9 +97,7 @@ var oldTexts = sync.OnceValue(func() (all []oldText) {
 	add(BeforeRestore, "before the restore of ", `(?P<id>.*)`)
 	add(BeforeChange, "before ", ``)
 
-	add(NetworkExists, "network with name ", `\S+ already exists$`)
-	add(TakenByService, "service ", `\S+ cannot have the site \S+, because service (?P<id>\S+) has it`)
-	add(TakenByService, "port '", `\d+' is already in use by [^']*(?:'s [^']*)?service '(?P<id>[^']+)'`)
+	// This one is also today's: Docker's stream of logs has no room for a table.
 	add(LogsOutOfReach, "", `.*incomplete log stream.*(?:is not available|no session with the leader)`)
 	return all
 })

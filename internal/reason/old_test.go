@@ -2,7 +2,7 @@ package reason
 
 import "testing"
 
-// The texts are literals, because they are those of released versions.
+// The texts are literals, because they are those in stored data.
 func TestFromText(t *testing.T) {
 	const unhealthy = "task: non-zero exit (137): dockerexec: unhealthy container: the "
 	const inTheWay = "; a task stops first where it holds the host-mode port or the resources that the new one needs"
@@ -57,19 +57,6 @@ func TestFromText(t *testing.T) {
 		{text: "before the pre_start hooks of db", want: Reason{Code: BeforeChange}},
 		{text: "before db ran postgres:17", want: Reason{Code: BeforeChange}},
 		{text: "before the restore of 7f3a", want: Reason{Code: BeforeRestore, ID: "7f3a"}},
-		{text: "network with name a_default already exists", want: Reason{Code: NetworkExists}},
-		{
-			text: "service a cannot have the site x.test/, because service b has it: remove it",
-			want: Reason{Code: TakenByService, ID: "b"},
-		},
-		{
-			text: "port '80' is already in use by service 'b' (id) as an ingress port",
-			want: Reason{Code: TakenByService, ID: "b"},
-		},
-		{
-			text: "port '80' is already in use by the swarm's sites, such as those of service 'b': give",
-			want: Reason{Code: TakenByService, ID: "b"},
-		},
 		{text: "warning: incomplete log stream: node b is not available", want: Reason{Code: LogsOutOfReach}},
 	} {
 		m := FromText(tt.text)

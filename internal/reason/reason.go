@@ -103,7 +103,7 @@ const (
 	NoteInTheWay   Note = "in-the-way"
 )
 
-// The sentences of the notes. Versions up to 0.4 match them.
+// The sentences of the notes. Stored messages end with them, so they never change.
 const (
 	WhyFileLocks = "tasks that write to a volume or folder in gVisor stop first, because its file locks do not " +
 		"hold between tasks"

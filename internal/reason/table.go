@@ -13,8 +13,8 @@ import (
 //
 //	5d1f0c2a9be47730,code=task-failed,id=k3x9,cause=41,marks=62o
 //
-// marks has the lengths of the text's parts, each with its Mark. Version 0.5 rejects marks that it does not know, so
-// MarkForeign is written as MarkUnknown, and the key foreign says which of the two is meant.
+// marks has the lengths of the text's parts, each with its Mark. MarkForeign is written as MarkUnknown, and the key
+// foreign says which of the two is meant. Stored tables have that form, and 0.6 reads no other.
 //
 // A digest would let a viewer confirm a guess of a private text, so viewers receive a different table, made from the
 // texts that they see.
@@ -79,8 +79,8 @@ func (m Message) entry() string {
 	add("note", string(m.Note))
 	add("cause", strconv.Itoa(m.cause))
 	add("marks", m.writtenMarks())
-	quotesOlderRelease := strings.Contains(m.allMarks(), string(MarkUnknown))
-	if strings.Contains(m.marks, string(MarkForeign)) && !quotesOlderRelease {
+	quotesUnmarked := strings.Contains(m.allMarks(), string(MarkUnknown))
+	if strings.Contains(m.marks, string(MarkForeign)) && !quotesUnmarked {
 		add("foreign", "1")
 	}
 	return entry

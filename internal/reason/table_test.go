@@ -43,8 +43,8 @@ func TestMarks(t *testing.T) {
 	}
 }
 
-// TestEntriesForOlderReleases: version 0.5 can read the marks of a foreign part, and those of very many parts.
-func TestEntriesForOlderReleases(t *testing.T) {
+// TestWrittenMarks: 0.6 can read the marks of a foreign part, and those of very many parts.
+func TestWrittenMarks(t *testing.T) {
 	if got, want := TableOf(Sprintf("a: %v", io.EOF)), Table(digest("a: EOF")+",marks=3o3u,foreign=1"); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -70,8 +70,8 @@ func TestSwarmWords(t *testing.T) {
 func TestHeader(t *testing.T) {
 	const text = "network with name a already exists"
 	header := http.Header{}
-	if got := FromHeader(header, text); got != FromText(text) {
-		t.Errorf("from an older release: %#v", got)
+	if got := FromHeader(header, text); got != Foreign(text) {
+		t.Errorf("without the header: %#v", got)
 	}
 	for _, m := range []Message{Public(text).As(NetworkExists), Foreign(text)} {
 		SetHeader(header, m)

@@ -47,18 +47,18 @@ func check(err error) {
 type world struct {
 	*testing.T
 	Config
-	dir     string
-	now     time.Time
-	holder  *snapshot.Repository
-	offSite *snapshot.Repository
-	spec    *swarm.ContainerSpec
-	files   []string // in the volume, in order
-	newest  snapshot.Header
-	outside string // of the set's policy
-	run     string
-	next    int64
-	walEnd  time.Time
-	started []Database
+	dir         string
+	now         time.Time
+	holder      *snapshot.Repository
+	offSite     *snapshot.Repository
+	spec        *swarm.ContainerSpec
+	files       []string // in the volume, in order
+	newest      snapshot.Header
+	policyStore string // the off-site store in the set's policy
+	run         string
+	next        int64
+	walEnd      time.Time
+	started     []Database
 }
 
 func newWorld(t *testing.T) *world {
@@ -67,7 +67,7 @@ func newWorld(t *testing.T) *world {
 		files:  []string{"base", "global/", "global/pg_control", "pg_wal/"},
 		spec: &swarm.ContainerSpec{Image: "postgres:17",
 			Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data", Target: pgdata}}}}
-	w.outside = state.SwarmStore
+	w.policyStore = state.SwarmStore
 	w.Config = Config{
 		Store: []byte(snapshottest.Key + "directory=" + w.dir), Progress: func(string) {},
 		Gaps: func(state.View) []state.BackupGap { return nil },
@@ -135,7 +135,7 @@ func (w *world) backUp() {
 	view := state.New().View().With([]state.Object{
 		&state.Cluster{ID: "swarm", Level: state.Level, Backups: backups}, service, secret,
 		&state.VolumeSet{ID: "set", Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db", Slot: 1}},
-			Policy: state.CopyPolicy{OffSite: w.outside},
+			Policy: state.CopyPolicy{OffSite: w.policyStore},
 			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: w.newest.ID, Taken: w.newest.Time,
 				Following: true, WAL: w.walEnd}}},
 	})
@@ -325,9 +325,9 @@ func TestStateThatLacksASet(t *testing.T) {
 			w.snapshot()
 			w.backUp()
 			cfg := w.Config
-			w.outside = ""
+			w.policyStore = ""
 			w.backUp()
-			w.outside = state.SwarmStore
+			w.policyStore = state.SwarmStore
 			if catchesUp {
 				time.AfterFunc(9*time.Second, w.backUp)
 			}

@@ -46,7 +46,7 @@ func TestImpatientVisitor(t *testing.T) {
 			cancel()
 		}
 		<-time.After(time.Second)
-		if c := n.Counts()[0]; c.Abandoned != 4 || c.Errors != 0 || c.Hung != "" || c.TimingOut != "" {
+		if c := n.Counts()[0]; c.Abandoned != 4 || c.Errors != 0 || c.TimingOut != "" {
 			t.Errorf("got %+v", c)
 		}
 		n.want(session, "https://a.test/")

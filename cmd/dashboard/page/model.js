@@ -82,7 +82,7 @@ export function taskTone(task) {
   return task.State === 'running' ? 'good' : 'busy';
 }
 
-// The manager's answer about its numbers: {Value}, or {Error, Missing}.
+// The manager's answer about its numbers: {Value}, or {Error}.
 export const statsAnswer = () => store.one('stats') ?? {};
 const statsIndex = (list) => derived(['stats'], () => new Map(statsAnswer().Value?.[list]?.map((s) => [s.ID, s])));
 const nodeIndex = statsIndex('Nodes');

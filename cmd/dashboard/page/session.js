@@ -74,7 +74,7 @@ export function terminalSocket(task, command) {
 
 export const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
-// Asks the manager about one thing, again and again, and at once when again changes: {Value}, {Error, Missing}, or {}
+// Asks the manager about one thing, again and again, and at once when again changes: {Value}, {Error}, or {}
 // before the first answer.
 /** @type {(what: string, id: string, options?: {every?: number, again?: string}) => any} */
 export function useLookup(what, id, { every = 5000, again } = {}) {

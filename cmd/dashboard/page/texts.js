@@ -49,7 +49,7 @@ export const t = {
     role: 'Role', address: 'Address', driver: 'Driver', subnet: 'Subnets', usedBy: 'Used by', created: 'Created',
     actions: 'Actions', kind: 'Kind', from: 'From', to: 'To', sent: 'Sent', received: 'Received',
     connections: 'New connections', refused: 'Refused', retransmitted: 'Retransmitted', roundTrip: 'Round trip',
-    way: 'Path', reason: 'Reason', started: 'Started', duration: 'Duration', type: 'Type', sends: 'Sends',
+    path: 'Path', reason: 'Reason', started: 'Started', duration: 'Duration', type: 'Type', sends: 'Sends',
   },
   egress: {
     title: 'Egress', list: 'Allowed outside the swarm', confined: 'Confined by an admin',
@@ -67,7 +67,6 @@ export const t = {
     all: (count) => `Show all ${count}`, severity: { error: 'Error', warning: 'Warning', info: 'Note' },
   },
   stats: {
-    missing: 'This manager does not measure load and traffic. It will after meshswarm upgrade.',
     failed: (why) => `The metrics cannot be read: ${why}`,
     of: (part, whole) => `${part} of ${whole}`, cores: (count) => n(count, 'core'),
     title: 'Over time', range: 'Time range', ranges: { 900: '15 min', 3600: '1 hour', Infinity: 'All' },
@@ -92,7 +91,7 @@ export const t = {
     title: 'Sites', site: 'Site', service: 'Service', requests: 'Requests', errors: '5xx', latency: 'Latency',
     limited: 'Rate-limited',
   },
-  ways: {
+  paths: {
     title: 'Paths to other nodes', picture: 'Paths between the nodes',
     word: { direct: 'direct', relayed: 'relayed', none: 'unreachable' },
     relayed: (names) => `Through a manager to ${list(names)}`, none: (names) => `Cannot reach ${list(names)}`,

@@ -3,6 +3,7 @@ package checkup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -17,7 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -45,7 +45,7 @@ func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines 
 	}
 	defer node.Close()
 	own, err := ownapi.New(node).Machine(ctx)
-	if err != nil && ownapi.StatusOf(err) != http.StatusNotFound { // 0.1 lacks the route
+	if err != nil && !errors.Is(err, ownapi.ErrOldSwarm) { // doctor has to name the nodes of such a swarm
 		return nil, err
 	}
 	first := target{self, cmp.Or(own.Hostname, self)}
@@ -141,22 +141,15 @@ func ask(ctx context.Context, node *client.Client, t target) ([]ownapi.Finding, 
 	defer cancel()
 	found, err := ownapi.New(node).Doctor(asked, t.id)
 	status := ownapi.StatusOf(err)
-	if status == http.StatusNotFound && t.id != self {
-		// Either the node or the route is unknown. This route is older, and needs no leader either.
-		if _, err := ownapi.New(node).Program(asked, t.id, false); ownapi.StatusOf(err) == http.StatusNotFound {
-			return nil, err
-		}
-	}
 	const there = "run meshswarm doctor on its machine"
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case status == http.StatusBadRequest: // the name fits several nodes
-		return nil, err
-	case status == http.StatusNotFound, status == http.StatusNotImplemented:
+	case errors.Is(err, ownapi.ErrOldSwarm), ownapi.IsUnknownRoute(err), status == http.StatusNotImplemented:
 		return finding(checkNode, ownapi.FindingLimited, there+", or upgrade the swarm",
-			"not checked: this needs %s on this node, and on the manager that answers",
-			feature.RemoteDoctor.Release()), nil
+			"not checked: this node, or the manager that answers, is too old"), nil
+	case status == http.StatusNotFound, status == http.StatusBadRequest: // the name fits no node, or several
+		return nil, err
 	case status == http.StatusForbidden:
 		return finding(checkNode, ownapi.FindingLimited, "", "not checked: only an admin may check a machine"), nil
 	case err != nil:

@@ -25,8 +25,7 @@ const (
 )
 
 // machine is the node at ssh://[user@]machine[:port][/path/to/socket]. One ssh login carries all connections to it as
-// yamux streams (host_stdio.go), and the first connection after a break logs in again. If the machine runs version 0.2,
-// each connection needs its own login.
+// yamux streams (host_stdio.go), and the first connection after a break logs in again.
 type machine struct {
 	host string
 	// options returns additional arguments for ssh.
@@ -95,12 +94,8 @@ func (p *Program) ClientOver(ctx context.Context, l *Login) (*client.Client, err
 	m := p.machines.get(l.host, func() []string { return hostKeyOptions(l.host) })
 	m.turn <- struct{}{}
 	defer func() { <-m.turn }()
-	shared, err := m.adopt(ctx, l)
-	if err != nil {
+	if err := m.adopt(ctx, l); err != nil {
 		return nil, err
-	}
-	if !shared {
-		l.Close()
 	}
 	return endpoint{host: sshHost, dial: m.dial}.client()
 }
@@ -119,16 +114,16 @@ func (m *machine) dial(ctx context.Context) (net.Conn, error) {
 	return nil, &unreachableError{fmt.Sprintf("reach the node at %s: %v", m.host, err)}
 }
 
-var errBroken = errors.New("the connection has broken")
+var (
+	errBroken    = errors.New("the connection has broken")
+	errOldFarEnd = errors.New("meshswarm on that machine is too old for ssh: upgrade it")
+)
 
-// open returns a new connection to the node: a stream of the shared login, or a whole login if it cannot be shared.
+// open returns a new connection to the node, as a stream of the shared login.
 func (m *machine) open(ctx context.Context) (net.Conn, error) {
 	login, session, err := m.current(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if session == nil {
-		return login, nil
 	}
 	s, err := session.OpenStream(ctx)
 	if err != nil {
@@ -148,8 +143,7 @@ func (m *machine) open(ctx context.Context) (net.Conn, error) {
 	return nil, errors.New("it no longer answers on its socket")
 }
 
-// current returns the shared login, after logging in if there is none. If the session is nil, the login is not shared,
-// and the caller owns it.
+// current returns the shared login, after logging in if there is none.
 func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
 	select {
 	case m.turn <- struct{}{}:
@@ -170,7 +164,7 @@ func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
 	}
 	l, err := startSSH(m.host, m.options(), append(words, strings.Fields(FarEnd)...))
 	if err == nil {
-		_, err = m.adopt(ctx, l)
+		err = m.adopt(ctx, l)
 	}
 	if err != nil && ctx.Err() == nil {
 		m.failure, m.failedAt = err, time.Now()
@@ -178,9 +172,9 @@ func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
 	return l, m.session, err
 }
 
-// adopt waits for the greeting of the remote `dial-stdio`, and reports whether the login has become the shared one. It
-// closes the login after an error.
-func (m *machine) adopt(ctx context.Context, l *Login) (shared bool, err error) {
+// adopt waits for the greeting of the remote `dial-stdio`, and makes the login the shared one. It closes the login
+// after an error.
+func (m *machine) adopt(ctx context.Context, l *Login) error {
 	if m.session != nil {
 		m.session.Close()
 		m.login, m.session = nil, nil
@@ -190,42 +184,44 @@ func (m *machine) adopt(ctx context.Context, l *Login) (shared bool, err error) 
 		defer context.AfterFunc(m.life, func() { l.Close() })()
 		<-l.ended
 	})
-	shared, err = awaitGreeting(l)
-	if shared {
+	err := awaitGreeting(l)
+	if err == nil {
 		m.login = l
 		m.session, err = yamux.Client(l, streamsConfig(), nil)
 	}
 	if err == nil {
-		return shared, nil
+		return nil
 	}
 	defer l.Close()
 	if !errors.Is(err, io.EOF) {
-		return false, errors.Join(ctx.Err(), err)
+		return errors.Join(ctx.Err(), err)
 	}
 	err = l.Failure()
 	switch l.code {
 	case notFoundCode:
 		err = errors.New("meshswarm is not in the PATH of that account")
 	case UsageCode:
-		err = errors.New("meshswarm on that machine is too old for ssh: upgrade it")
+		err = errOldFarEnd
 	}
-	return false, err
+	return err
 }
 
-// awaitGreeting reads up to the end of a greeting, and no further. It reports whether streams follow.
-func awaitGreeting(r io.Reader) (bool, error) {
+// awaitGreeting reads up to the end of the greeting, and no further.
+func awaitGreeting(r io.Reader) error {
 	var seen []byte
 	for one := make([]byte, 1); len(seen) <= maxLoginText; {
 		if _, err := io.ReadFull(r, one); err != nil {
-			return false, err
+			return err
 		}
 		seen = append(seen, one[0])
-		if streams := bytes.HasSuffix(seen, []byte(streamsGreeting)); streams ||
-			bytes.HasSuffix(seen, []byte(oneGreeting)) {
-			return streams, nil
+		switch {
+		case bytes.HasSuffix(seen, []byte(greeting)):
+			return nil
+		case bytes.HasSuffix(seen, []byte(greetingWithoutStreams)):
+			return errOldFarEnd
 		}
 	}
-	return false, errors.New("the account's login scripts do not stop printing")
+	return errors.New("the account's login scripts do not stop printing")
 }
 
 // machineStream is a connection over a shared login. Its errors say what has happened to the login.

@@ -13,15 +13,16 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // `meshswarm dial-stdio` is the far end of a login. When it has reached its node it writes a greeting, which separates
-// what login scripts print from what follows. After oneGreeting, its standard streams are one connection to the node.
-// With the argument "streams", which 0.2 ignores, it writes streamsGreeting and then speaks yamux: each stream is a
-// connection, and begins with a byte from the far end that says whether the node has accepted it.
+// what login scripts print from what follows. Then it speaks yamux: each stream is a connection, and begins with a byte
+// from the far end that says whether the node has accepted it.
 const (
-	oneGreeting     = "\x00meshswarm\n"
-	streamsGreeting = "\x00meshswarm streams\n"
+	greeting = "\x00meshswarm streams\n"
+	// greetingWithoutStreams is only recognized to refuse it. Both ends would otherwise wait for each other.
+	greetingWithoutStreams = "\x00meshswarm\n"
 	// FarEnd is the arguments of meshswarm at the other end of a login.
 	FarEnd = "dial-stdio streams"
 
@@ -43,6 +44,11 @@ func (p *Program) DialStdioCommand() *cli.Command {
 	return &cli.Command{
 		Name: "dial-stdio", Hidden: true, Usage: "Connect standard input and output to the node",
 		Action: func(c *cli.Context) error {
+			if c.Args().First() != "streams" {
+				return fmt.Errorf("the command that logs in is too old: install meshswarm %s or later, which runs "+
+					"`meshswarm %s` here", state.OldestRelease, FarEnd)
+			}
+
 			dial := func(ctx context.Context) (net.Conn, error) {
 				node, err := p.Client() // each time: a node that starts again may have another socket
 				if err != nil {
@@ -58,22 +64,8 @@ func (p *Program) DialStdioCommand() *cli.Command {
 				return fmt.Errorf("no meshswarm node answers at %s there: add the path of its socket to the "+
 					"address, and log in as the account that runs it", p.Address())
 			}
-			defer conn.Close()
-			out := output.Unfiltered(p.Out)
-			if c.Args().First() == "streams" {
-				conn.Close()
-				return serveStreams(c.Context, p.In, out, dial)
-			}
-			defer context.AfterFunc(c.Context, func() { conn.Close() })()
-			if _, err := io.WriteString(out, oneGreeting); err != nil {
-				return err
-			}
-			go func() { // ends with the process
-				_, _ = io.Copy(conn, p.In)
-				CloseWrite(conn)
-			}()
-			_, err = io.Copy(out, conn)
-			return err
+			conn.Close()
+			return serveStreams(c.Context, p.In, output.Unfiltered(p.Out), dial)
 		},
 	}
 }
@@ -99,7 +91,7 @@ func (s stdio) Close() error { s.closed(); return nil }
 
 // serveStreams connects each stream to the node, until the login ends. Its goroutines end with the process.
 func serveStreams(ctx context.Context, in io.Reader, out io.Writer, dial dialFunc) error {
-	if _, err := io.WriteString(out, streamsGreeting); err != nil {
+	if _, err := io.WriteString(out, greeting); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)

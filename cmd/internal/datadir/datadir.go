@@ -95,21 +95,6 @@ func writeOwner(lock *os.File, by Owner) error {
 	return errors.Join(lock.Truncate(int64(len(text))), lock.Sync())
 }
 
-// RecordMachine adds this machine to a lock file that lacks it. An upgrade keeps the lock that an older version took.
-func RecordMachine(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	by, err := ownerOf(f)
-	if err != nil || by.Machine != (Machine{}) {
-		return err
-	}
-	by.Machine = identify().Machine
-	return writeOwner(f, by)
-}
-
 // awaitLock takes the lock, unless its owner is a running node.
 func awaitLock(ctx context.Context, f *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, exitTimeout)

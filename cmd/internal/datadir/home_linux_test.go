@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-
-	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 var (
@@ -160,19 +158,6 @@ func TestOwnersIDOnAnotherMachine(t *testing.T) {
 			}
 		}
 		f.Close()
-	}
-}
-
-func TestUpgradeRecordsTheMachine(t *testing.T) {
-	h := newTestHome(t)
-	h.lock(h.data, Owner{Socket: "/s"})
-	if err := RecordMachine(h.data); err != nil {
-		t.Fatal(err)
-	}
-	var got Owner
-	err := jsonfile.Read(filepath.Join(h.data, lockName), &got)
-	if want := (Owner{PID: math.MaxInt32, Socket: "/s", Machine: identify().Machine}); err != nil || got != want {
-		t.Errorf("%+v, %v, want %+v", got, err, want)
 	}
 }
 

@@ -49,7 +49,7 @@ func (d *doctor) fetchMachine(ctx context.Context) {
 	defer node.Close()
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout/4)
 	defer cancel()
-	d.node, _ = ownapi.New(node).Machine(ctx) // there may be no node, or one of an older version
+	d.node, _ = ownapi.New(node).Machine(ctx) // there may be no node
 }
 
 // Command is `doctor`.

@@ -42,8 +42,7 @@ func (d *doctor) namedEngine(ctx context.Context) string {
 	var own ownapi.EngineAddr
 	if strings.HasPrefix(d.p.Address(), "unix://") { // otherwise the node is on another machine
 		if node, err := d.p.Client(); err == nil {
-			// the node may not run, or be of an older version
-			own, _ = ownapi.New(node).Engine(ctx)
+			own, _ = ownapi.New(node).Engine(ctx) // the node may not run
 		}
 	}
 	return cmp.Or(own.Addr, config.EngineOf(d.dataDir))
@@ -235,7 +234,7 @@ func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swa
 
 // noLeaderFinding describes a manager without a leader. ifMissing is the text unless enough managers run.
 func noLeaderFinding(ctx context.Context, node *client.Client, check, ifMissing string) []finding {
-	managers, _ := ownapi.New(node).Managers(ctx) // 0.5 lacks the route
+	managers, _ := ownapi.New(node).Managers(ctx) // without an answer, ifMissing has to do
 	if health.MajorityRuns(managers) {
 		return oneFinding(check, stateBroken, health.ElectionRemedy, "enough managers run, but no leader answers")
 	}
@@ -247,7 +246,7 @@ func checkSigners(ctx context.Context, node *client.Client) []finding {
 	const check = "certificates"
 	probe, err := ownapi.New(node).Authority(ctx)
 	if err != nil {
-		return nil // an older node, or one with a problem that other checks find
+		return nil // a problem that other checks find
 	}
 	var out []finding
 	for _, s := range probe.Servers {

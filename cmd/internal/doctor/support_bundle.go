@@ -27,8 +27,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// bundleRequests are the requests whose responses go into a bundle. The command applies the allowlists itself, so a
-// bundle from an older node is just as safe.
+// bundleRequests are the requests whose responses go into a bundle. The command applies the allowlists itself.
 var bundleRequests = []struct {
 	path string
 	list allowlist.List

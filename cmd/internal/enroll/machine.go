@@ -13,8 +13,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -148,8 +148,8 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 		}
 		if status.Leader {
 			program := state.ProgramOf(n.Description)
-			if !feature.Enroll.At(program.Level) {
-				return in, errors.New("the swarm's version is too old for `node add`: run `meshswarm upgrade` first")
+			if program.Level < state.Oldest {
+				return in, ownapi.ErrOldSwarm
 			}
 			r.Version = program.Version
 		}

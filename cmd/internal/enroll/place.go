@@ -14,11 +14,9 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/publicip"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // invitation is what the command knows of the swarm when it adds a machine.
@@ -141,10 +139,8 @@ func (a *adding) replace(ctx context.Context, m machine, old swarm.Node) error {
 // worker joins without it, and a new manager fails with advice.
 func (a *adding) reachManagers(ctx context.Context, in invitation, at string) error {
 	addr, err := netip.ParseAddrPort(at)
-	first := in.nodes[0]
-	canMove := len(in.nodes) == 1 && feature.EnrollRestarts.At(state.ProgramOf(first.Description).Level)
-	if err == nil && canMove {
-		if moved, err := a.moveManager(ctx, in.overSSH[at], first.ID, addr); moved || err != nil {
+	if err == nil && len(in.nodes) == 1 {
+		if moved, err := a.moveManager(ctx, in.overSSH[at], in.nodes[0].ID, addr); moved || err != nil {
 			return err
 		}
 	}

@@ -19,8 +19,7 @@ type Request struct {
 	DataPathPort uint32   `json:"DataPathPort,omitempty"`
 	// Fallbacks are the addresses in Managers that no manager advertises. They are used only if no other one answers.
 	Fallbacks []string `json:"Fallbacks,omitempty"`
-	// WantSurvey asks a machine that is about to join to change nothing, and to answer with a Survey. A binary of
-	// version 0.3 ignores it, and joins at once.
+	// WantSurvey asks a machine that is about to join to change nothing, and to answer with a Survey.
 	WantSurvey bool `json:"WantSurvey,omitempty"`
 	// Addr and Hostname are what the node should advertise, unless its flags set them.
 	Addr     string `json:"Addr,omitempty"`
@@ -30,8 +29,8 @@ type Request struct {
 	// Sudo allows the steps that need root. Password is for sudo.
 	Sudo     bool   `json:"Sudo,omitempty"`
 	Password string `json:"Password,omitempty"`
-	// WantSteps asks the machine to announce each step for root before it runs, in a Result with only Step. A binary of
-	// version 0.4 lists the steps in Notes instead.
+	// WantSteps is set with Sudo. The machine announces each step for root before it runs, in a Result with only Step,
+	// but 0.6 does so only if it is asked to.
 	WantSteps bool `json:"WantSteps,omitempty"`
 }
 

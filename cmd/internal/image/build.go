@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
 	"github.com/docker/cli/cli/config"
@@ -178,9 +177,7 @@ func sendBuild(
 	ctx context.Context, node *client.Client, body io.Reader, o build.ImageBuildOptions, out io.Writer,
 ) (string, error) {
 	answer, err := node.ImageBuild(ctx, body, o)
-	if errdefs.IsNotImplemented(err) {
-		return "", fmt.Errorf("%w; a node of version 0.2 builds after `meshswarm upgrade`", err)
-	} else if err != nil {
+	if err != nil {
 		return "", err
 	}
 	defer answer.Body.Close()

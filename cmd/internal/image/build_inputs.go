@@ -188,7 +188,7 @@ func (b *Build) provideBases(ctx context.Context, node *client.Client) error {
 func provide(ctx context.Context, node *client.Client, request ownapi.Build) error {
 	err := ownapi.New(node).ProvideBases(ctx, request)
 	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
-		return nil // a plain engine, or an older node
+		return nil // a plain engine, or a user who may not ask
 	}
 	return err
 }

@@ -114,16 +114,13 @@ func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) e
 		return fmt.Errorf("--sudo failed (%s): run the command without it to see the steps that need root", said)
 	}
 	for _, step := range steps {
-		if e.WantSteps { // a step runs only if it could be announced to the user
-			if err := writeResult(e.out, enroll.Result{Step: step.Command}); err != nil {
-				return err
-			}
+		// A step runs only if it could be announced to the user.
+		if err := writeResult(e.out, enroll.Result{Step: step.Command}); err != nil {
+			return err
 		}
 		said, err := run(step.Command)
 		switch {
-		case err == nil && e.WantSteps:
 		case err == nil:
-			e.Notes = append(e.Notes, "has run: "+step.Command)
 		case step.For == forImages: // most images do not need it
 			e.Notes = append(e.Notes, fmt.Sprintf("its AppArmor profiles also apply to programs in images, because "+
 				"`%s` has failed: %s", step.Command, said))

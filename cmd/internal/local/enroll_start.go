@@ -125,8 +125,7 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 	return fmt.Errorf("%w; it runs with its old flags", err)
 }
 
-// moveToUnit restarts the node under systemd. This is needed if its binary is older than 0.5, whose `boot on` does not
-// do that.
+// moveToUnit restarts the node under systemd, unless it runs there already. If it cannot, that is only a note.
 func (e *enrolment) moveToUnit(ctx context.Context, s systemd) error {
 	_, err := moveToUnit(ctx, s, e.program, e.o.DataDir)
 	if node, _ := datadir.LastOwner(e.o.DataDir); node.Runs(ctx) { // its socket may have changed with the move

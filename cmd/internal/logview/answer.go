@@ -7,12 +7,12 @@ import (
 	"io"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/logs"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const (
-	// maxSilence is how long a manager that sends heartbeats may send nothing. A frozen one closes no connection.
+	// maxSilence is how long a manager may send nothing. A frozen one closes no connection.
 	maxSilence = 8 * logs.Heartbeat
 	// maxConnect limits a request after a break. It leaves time to try several managers.
 	maxConnect = 45 * time.Second
@@ -34,10 +34,8 @@ type answer struct {
 	cause func() error
 	// printed reports whether an earlier answer had a line.
 	printed func(logs.Line) bool
-	// began is the manager's time at the beginning. It stays zero if the manager is of 0.5, and sends no heartbeats.
+	// began is the manager's time at the beginning.
 	began time.Time
-	// checked is set once the manager is known to understand the query.
-	checked bool
 }
 
 // ask requests the lines that have not been printed yet.
@@ -71,9 +69,7 @@ func (a *answer) Read(b []byte) (int, error) {
 	if err := p.flush(); err != nil {
 		return 0, &printError{err}
 	}
-	if !a.began.IsZero() {
-		defer a.abortAfter(maxSilence).Stop()
-	}
+	defer a.abortAfter(maxSilence).Stop()
 	n, err := a.body.Read(b)
 	if err != nil && a.cause() != nil {
 		err = a.cause()
@@ -93,11 +89,11 @@ func (a *answer) print() error {
 	lines.Heartbeat = a.heartbeat
 	err := a.printPart(lines)
 	if err == nil {
-		p.beginAt(a.beginning())
+		p.beginAt(a.began)
 	}
 	if err == nil && p.query.Follow {
 		err = a.printPart(lines)
-		if err == nil && !a.began.IsZero() && !lines.Done() { // a manager that stops ends its answers properly
+		if err == nil && !lines.Done() { // a manager that stops ends its answers properly
 			err = &breakError{ErrBreaks}
 		}
 	}
@@ -126,8 +122,11 @@ func (a *answer) printPart(lines *logs.Decoder) error {
 		if err != nil && err != io.EOF {
 			return &breakError{err}
 		}
-		if refusal := a.check(); refusal != nil || err == io.EOF {
-			return refusal
+		if a.began.IsZero() { // a manager that begins without its time also ignores parts of the query
+			return ownapi.ErrOldSwarm
+		}
+		if err == io.EOF {
+			return nil
 		}
 		if l.Stream != logs.Warning && a.printed(l) {
 			continue
@@ -147,33 +146,6 @@ func (a *answer) heartbeat(now time.Time) {
 		p.beginAt(now)
 	}
 	p.reconnected()
-}
-
-func (a *answer) beginning() time.Time {
-	if a.began.IsZero() {
-		return time.Now()
-	}
-	return a.began
-}
-
-// check is called before the first line. A manager of 0.5 ignores the request for context, and its nodes take color
-// codes for text.
-func (a *answer) check() error {
-	if a.checked {
-		return nil
-	}
-	a.checked = true
-	p := a.printer
-	p.reconnected()
-	if !a.began.IsZero() || p.query.Kind != logs.Tasks || p.query.Grep == "" {
-		return nil
-	}
-	if p.query.HasContext() {
-		return fmt.Errorf("-A, -B and -C need a manager with %s: see `meshswarm upgrade`", feature.LogContext.Release())
-	}
-	fmt.Fprintf(p.Err, "note: before %s, --grep misses a text that has color codes within it\n",
-		feature.LogContext.Release())
-	return nil
 }
 
 func (p *Printer) reconnected() {

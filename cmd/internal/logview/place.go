@@ -89,7 +89,7 @@ func (p *place) note(q logs.Query, l logs.Line) {
 // been printed already.
 func (p *place) resume(q logs.Query) (logs.Query, func(logs.Line) bool) {
 	later := logs.NodeTimes{}
-	q.Tail, q.Since, q.NodeSince = nil, p.Since, &later
+	q.Tail, q.Since, q.NodeSince = nil, p.Since, later
 	skippers := map[string]func(logs.Line) bool{}
 	for node, cursor := range p.Nodes {
 		skippers[node] = cursor.Skipper()

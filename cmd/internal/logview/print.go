@@ -32,13 +32,6 @@ const (
 // ErrBreaks is the error for a log that ends before its last line.
 var ErrBreaks = errors.New("the log ended early: the node stopped, was upgraded, or is no longer reachable")
 
-// NeedsUpgrade reports whether an error of Print means that a manager or a node runs a version that cannot search logs,
-// such as 0.4. Nothing has been printed then.
-func NeedsUpgrade(err error) bool {
-	status := ownapi.StatusOf(err)
-	return status == http.StatusNotFound || status == http.StatusNotImplemented
-}
-
 // Manager answers searches. It is an ownapi.Client, which may reach another manager with each request.
 type Manager interface {
 	Logs(ctx context.Context, stack string, query url.Values) (io.ReadCloser, error)
@@ -130,7 +123,7 @@ func (p *Printer) askAgain(ctx context.Context, m Manager, failure error) (*answ
 	mayWork := !errors.Is(failure, errSilent)
 	for ctxtime.Sleep(ctx, retryPause) == nil {
 		if isRefusal(failure) {
-			return nil, fmt.Errorf("the log ended early: %s", failure) // not for NeedsUpgrade: lines were printed
+			return nil, fmt.Errorf("the log ended early: %w", failure)
 		}
 		if time.Since(p.lostAt) > maxOutage {
 			return nil, fmt.Errorf("the log ended early, and no manager has answered for %.0f minutes: %s",

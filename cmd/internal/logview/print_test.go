@@ -22,7 +22,7 @@ import (
 // managers answer from one log of two nodes. Before each request, its tasks write batch more lines, two at each time.
 type managers struct {
 	// fates says what happens to each request in turn, and to all later ones: "done", "killed", "killed early",
-	// "stops", "frozen", "away", "denied", or "0.5".
+	// "stops", "frozen", "away", "denied", or "too old".
 	fates []string
 	batch int
 
@@ -69,7 +69,7 @@ func (m *managers) Logs(ctx context.Context, stack string, values url.Values) (i
 	m.sent = len(lines)
 	var stream strings.Builder
 	w := logs.NewWriter(&stream, nil)
-	if fate != "0.5" {
+	if fate != "too old" {
 		_ = w.WriteHeartbeat()
 	}
 	_ = w.WriteExisting(logs.Last(logs.Slice(lines...), q.Tail))
@@ -130,7 +130,7 @@ func TestFollowSurvivesItsManager(t *testing.T) {
 		"frozen":            {fates: "frozen,done", to: 10, passing: 1},
 		"a tail":            {fates: "killed,killed,done", tail: new(3), from: 2, to: 15},
 		"a tail breaks off": {fates: "killed early,done", tail: new(3), from: 2, to: 10},
-		"an older manager":  {fates: "killed,0.5", to: 10},
+		"an old swarm":      {fates: "too old", failure: ownapi.ErrOldSwarm.Error()},
 		"the user is gone":  {fates: "stops,denied", to: 5, failure: "the user was removed"},
 		"none comes back":   {fates: "killed,away", to: 5, passing: -1, failure: "for 10 minutes: nothing listens"},
 		"none was there":    {fates: "away,done", failure: "nothing listens"},
@@ -180,19 +180,6 @@ func TestCursorFile(t *testing.T) {
 			if _, _, err := m.print(t.Context(), p, q); !strings.Contains(fmt.Sprint(err), "is not a cursor file") {
 				t.Errorf("%s: %v", content, err)
 			}
-		}
-	})
-}
-
-func TestGrepWithAnOlderManager(t *testing.T) {
-	bubbletest.Test(t, func(t *testing.T) {
-		m := &managers{fates: []string{"0.5"}, batch: 1}
-		if got, _, err := m.print(t.Context(), Printer{}, logs.Query{Grep: "0", After: 1}); got != "" || err == nil {
-			t.Errorf("with context: %q, %v", got, err)
-		}
-		_, warnings, err := m.print(t.Context(), Printer{}, logs.Query{Grep: "0"})
-		if err != nil || !strings.Contains(warnings, "color codes") {
-			t.Errorf("without context: %q, %v", warnings, err)
 		}
 	})
 }

@@ -46,11 +46,7 @@ func awaitDrain(ctx context.Context, p *command.Program, node *client.Client, na
 			return fmt.Errorf("volume %s %s", left.stuck.Name(),
 				output.Printable(cmp.Or(left.stuck.Problem, "cannot move: see `meshswarm status`")))
 		case left.waitsOnlyForCopy() && left.copy.obstacle != "" && time.Since(copying) > left.copy.patience():
-			if left.copy.failsDrain() {
-				return left.copy
-			}
-			fmt.Fprintln(p.Err, "WARNING:", left.copy)
-			return nil
+			return left.copy
 		default:
 			if !left.waitsOnlyForCopy() || left.copy.obstacle == "" {
 				copying = time.Now()

@@ -42,8 +42,8 @@ func inspectCommand(p *command.Program) *cli.Command {
 				}
 				out := nodeView{Node: n}
 				if n.Status.State != swarm.NodeStateDown { // the attempt would take seconds
-					ways, _ := pathsFrom(c.Context, node, n.ID) // the rest is worth showing without it
-					out.Way = ways[n.ID]
+					paths, _ := pathsFrom(c.Context, node, n.ID) // the rest is worth showing without it
+					out.Way = paths[n.ID]
 				}
 				return out, raw, nil
 			})
@@ -140,11 +140,11 @@ func pathsFrom(ctx context.Context, node *client.Client, id string) (map[string]
 	if err != nil {
 		return nil, err
 	}
-	ways := make(map[string]string, len(peers))
+	paths := make(map[string]string, len(peers))
 	for _, p := range peers {
-		ways[p.ID] = PathTo(p)
+		paths[p.ID] = PathTo(p)
 	}
-	return ways, nil
+	return paths, nil
 }
 
 // PathTo says how a peer is reached: "direct", "through MANAGER", "none" or "down".

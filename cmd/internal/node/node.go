@@ -55,19 +55,19 @@ func listCommand(p *command.Program) *cli.Command {
 				}
 				self = info.Swarm.NodeID
 			}
-			var ways map[string]string
+			var paths map[string]string
 			if strings.Contains(list.Format, ".Way") { // it takes some time
-				if ways, err = pathsFrom(c.Context, node, ""); err != nil {
+				if paths, err = pathsFrom(c.Context, node, ""); err != nil {
 					return err
 				}
 			}
-			return printNodes(p, &list, nodes, self, ways)
+			return printNodes(p, &list, nodes, self, paths)
 		}),
 	}
 }
 
 func printNodes(
-	p *command.Program, list *command.ListFlags, nodes []swarm.Node, self string, ways map[string]string,
+	p *command.Program, list *command.ListFlags, nodes []swarm.Node, self string, paths map[string]string,
 ) error {
 	sort.Slice(nodes, func(i, j int) bool {
 		return sortorder.NaturalLess(nodes[i].Description.Hostname, nodes[j].Description.Hostname)
@@ -97,7 +97,7 @@ func printNodes(
 		table, setting = table+"\t{{.Problem}}", ""
 	}
 	return output.Table(list.Formatter(p, table, setting), header, nodes, func(n swarm.Node) formatter.SubContext {
-		return &Row{n: n, self: self, newest: newest, way: ways[n.ID]}
+		return &Row{n: n, self: self, newest: newest, path: paths[n.ID]}
 	})
 }
 
@@ -110,7 +110,7 @@ type Row struct {
 	self string
 	// newest is the highest level that a node's program supports.
 	newest int
-	way    string
+	path   string
 }
 
 // NewRow returns the row of a node. newest is the highest level among all nodes.
@@ -119,7 +119,7 @@ func NewRow(n swarm.Node, newest int) *Row { return &Row{n: n, newest: newest} }
 // MarshalJSON implements json.Marshaler: an object of all columns, without Way unless the paths were probed.
 func (r *Row) MarshalJSON() ([]byte, error) {
 	all, err := formatter.MarshalJSON(r)
-	if err != nil || r.way != "" {
+	if err != nil || r.path != "" {
 		return all, err
 	}
 	var columns map[string]any
@@ -142,7 +142,7 @@ func (r *Row) EngineVersion() string { return r.n.Description.Engine.EngineVersi
 func (r *Row) Addr() string { return r.n.Status.Addr }
 
 // Way is how the node that answers reaches this one.
-func (r *Row) Way() string { return r.way }
+func (r *Row) Way() string { return r.path }
 
 // Version is the node's version of meshswarm.
 func (r *Row) Version() string { return nodeVersion(r.n, r.newest) }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -74,17 +73,10 @@ func findOnlyCopy(ctx context.Context, api *client.Client, id string, sets []*st
 		if err != nil && !errdefs.IsNotFound(err) {
 			return nil, err
 		}
-		c := newOnlyCopy(s, id, err == nil && holder.Status.State != swarm.NodeStateDown)
-		if found == nil || c.obstacle == "" || c.failsDrain() {
-			found = c
-		}
+		found = newOnlyCopy(s, id, err == nil && holder.Status.State != swarm.NodeStateDown)
 	}
 	return found, nil
 }
-
-// failsDrain reports whether a lasting obstacle is an error. For replication that began before 0.5 it is only a
-// warning, so that existing scripts that drain one of two machines for a reboot keep working.
-func (c *onlyCopy) failsDrain() bool { return feature.AdaptiveSnapshots.At(c.PolicyLevel) }
 
 // patience returns how long the obstacle may last before the drain gives up.
 func (c *onlyCopy) patience() time.Duration {

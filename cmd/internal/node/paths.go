@@ -33,10 +33,10 @@ func ShowPaths(ctx context.Context, p *command.Program, asJSON bool) error {
 		e.SetIndent("", "    ")
 		return e.Encode(peers)
 	}
-	return printWays(p, peers)
+	return printPaths(p, peers)
 }
 
-func printWays(p *command.Program, peers []ownapi.PeerProbe) error {
+func printPaths(p *command.Program, peers []ownapi.PeerProbe) error {
 	if len(peers) == 0 {
 		fmt.Fprintln(p.Out, "There are no other nodes.")
 		return nil
@@ -60,7 +60,7 @@ func printWays(p *command.Program, peers []ownapi.PeerProbe) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", peer.Hostname, cmp.Or(peer.Direct, peer.Addr, "-"),
 			PathTo(peer),
 			trip, loss, mtu, output.OrDash(peer.NAT))
-		if hint := wayHint(peer); hint != "" {
+		if hint := pathHint(peer); hint != "" {
 			if nodes[hint] == nil {
 				hints = append(hints, hint)
 			}
@@ -77,18 +77,18 @@ func printWays(p *command.Program, peers []ownapi.PeerProbe) error {
 	return nil
 }
 
-// wayHint says what would make the path to a node direct; "" if there is nothing to do.
-func wayHint(p ownapi.PeerProbe) string {
+// pathHint says what would make the path to a node direct; "" if there is nothing to do.
+func pathHint(p ownapi.PeerProbe) string {
 	port := "UDP port " + p.Addr[strings.LastIndex(p.Addr, ":")+1:]
 	behind := func(nat string) bool { return nat != "" && nat != "none" }
-	switch way := PathTo(p); {
-	case way == "direct" && p.Lost*10 > p.Pings: // there and back
+	switch path := PathTo(p); {
+	case path == "direct" && p.Lost*10 > p.Pings: // there and back
 		return "the direct path has high packet loss. Under load, traffic is relayed by a manager"
-	case way == "direct", way == "down":
+	case path == "direct", path == "down":
 		return ""
 	case p.Addr == "":
 		return "joined, but never started. Start the node there, or remove it"
-	case way == "none":
+	case path == "none":
 		return "no path. Let " + port + " through between the two machines, or TCP from both to one manager's " +
 			"control port"
 	case p.Avoided > 0:

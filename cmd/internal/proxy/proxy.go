@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"time"
 
-	networktypes "github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
@@ -36,10 +35,6 @@ func Command(p *command.Program) *cli.Command {
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			n := network{ownapi.New(node), c.Args().First(), p.DescribeError}
 			if _, err := n.client.Resolve(c.Context, n.name, ""); err != nil {
-				found, _ := node.NetworkInspect(c.Context, n.name, networktypes.InspectOptions{})
-				if ownapi.StatusOf(err) == http.StatusNotFound && found.Driver == "overlay" { // so it lacks the route
-					return errors.New("the manager runs an older meshswarm, which has no proxy: upgrade the swarm")
-				}
 				return err
 			}
 			dial := node.Dialer()

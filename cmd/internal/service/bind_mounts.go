@@ -74,7 +74,7 @@ func createsSource(m mount.Mount) bool { return m.BindOptions != nil && m.BindOp
 func EngineSocketNote(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec) string {
 	socket, unix := strings.CutPrefix(p.Address(), "unix://")
 	if !unix {
-		socket = "/run/meshswarm/meshswarm.sock" // root's socket; a node of 0.3 cannot be asked
+		socket = "/run/meshswarm/meshswarm.sock" // root's socket, unless the node names another
 	}
 	why := ""
 	for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {

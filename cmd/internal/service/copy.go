@@ -87,7 +87,7 @@ func (c *copier) run(
 ) error {
 	tasks, err := runningTasks(ctx, node, name)
 	if _, isIdle := errors.AsType[notRunningError](err); isIdle {
-		return c.inVolumes(ctx, node, name, err, transfer)
+		return c.inVolumes(ctx, node, name, transfer)
 	} else if err != nil {
 		return err
 	}
@@ -103,11 +103,11 @@ func (c *copier) run(
 		return transfer(ctx)
 	}
 	if crashesAgain(ctx, node, first.id) {
-		return c.inVolumes(ctx, node, first.name, fmt.Errorf("%s keeps crashing", first.name), transfer)
+		return c.inVolumes(ctx, node, first.name, transfer)
 	}
 	err = transfer(ctx)
 	if err != nil && !c.streams && (c.hasEnded(ctx) || c.replacesMount(ctx, node, first.id)) {
-		return c.inVolumes(ctx, node, first.name, err, transfer)
+		return c.inVolumes(ctx, node, first.name, transfer)
 	}
 	return err
 }

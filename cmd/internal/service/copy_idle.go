@@ -92,9 +92,9 @@ func restartsAtOnce(s swarm.Service) bool {
 	return wantsTasks && s.Spec.Labels[state.LabelStackState] == ""
 }
 
-// inVolumes calls transfer with a files task for the service of a name. why says why no running task is used.
+// inVolumes calls transfer with a files task for the service of a name.
 func (c *copier) inVolumes(
-	ctx context.Context, node *client.Client, name string, why error, transfer func(context.Context) error,
+	ctx context.Context, node *client.Client, name string, transfer func(context.Context) error,
 ) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer cancel()
@@ -107,12 +107,8 @@ func (c *copier) inVolumes(
 		return err
 	}
 	made, err := ownapi.New(node).CreateFiles(ctx, service.ID, ownapi.FilesSpec{Replica: replica})
-	switch ownapi.StatusOf(err) {
-	case http.StatusForbidden:
+	if ownapi.StatusOf(err) == http.StatusForbidden {
 		return errCopyRole
-	case http.StatusNotFound, http.StatusNotImplemented:
-		return fmt.Errorf("%w\nTo copy files while no task runs, upgrade all nodes. Until then, `meshswarm run %s "+
-			"COMMAND` reaches its named volumes", why, service.Spec.Name)
 	}
 	if err != nil {
 		return err

@@ -15,12 +15,11 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// readEgress returns nil for a service that may reach everything, for a manager without egress lists, and for a user
-// who may not read the service's logs.
+// readEgress returns nil for a service that may reach everything, and for a user who may not read the service's logs.
 func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ownapi.Egress, error) {
 	e, err := manager.Egress(ctx, service)
-	switch status := ownapi.StatusOf(err); {
-	case status == http.StatusNotFound, status == http.StatusForbidden:
+	switch {
+	case ownapi.StatusOf(err) == http.StatusForbidden:
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("ask what the service was refused: %w", err)

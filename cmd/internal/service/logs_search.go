@@ -123,7 +123,7 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 		}
 	}
 	if s.oneOff || s.o.details {
-		return s.useDockersRoute(ctx, "the nodes keep neither details nor the output of `run`")
+		return s.useDockersRoute(ctx)
 	}
 	hasManyServices := s.query.Service == "" && s.query.Task == ""
 	lines := &lineFormat{o: &s.o.logsOptions, slotWidth: s.slotWidth, aligned: hasManyServices}
@@ -144,9 +144,6 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 		},
 	}
 	err := printer.Print(ctx, ownapi.New(s.node), s.query)
-	if logview.NeedsUpgrade(err) {
-		return s.useDockersRoute(ctx, "a node runs a meshswarm before 0.5")
-	}
 	if err == nil && !found && s.query.Deploy != 0 {
 		fmt.Fprintf(s.p.Err, "note: found no line of deploy %d: a service that a deploy leaves unchanged keeps its "+
 			"earlier number\n", s.query.Deploy)
@@ -158,7 +155,8 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 }
 
 // useDockersRoute prints the logs of the tasks in the history, and filters them here.
-func (s *logSearch) useDockersRoute(ctx context.Context, why string) error {
+func (s *logSearch) useDockersRoute(ctx context.Context) error {
+	const why = "the nodes keep neither details nor the output of `run`"
 	switch flag := s.flagOfSearches(); {
 	case flag != "":
 		return fmt.Errorf("%s does not work here, because %s", flag, why)

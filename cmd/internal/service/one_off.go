@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -114,9 +113,7 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
 	made, err := ownapi.New(node).CreateOneOff(ctx, s.ID, spec)
-	if ownapi.StatusOf(err) == http.StatusNotFound { // the service has just been found
-		return errors.New("the manager runs an older meshswarm, which has no one-off commands: use `meshswarm exec`")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	if u := s.UpdateStatus; u != nil && u.State == swarm.UpdateStatePaused {
@@ -165,13 +162,7 @@ func (t oneOff) lostOutput(cause error) error {
 // remove deletes the task of a command that has ended, and with it the output.
 func (t oneOff) remove(ctx context.Context) {
 	err := ownapi.New(t.node).RemoveOneOff(ctx, t.id)
-	if ownapi.StatusOf(err) == http.StatusNotFound {
-		if _, _, err := t.node.TaskInspectWithRaw(ctx, t.id); errdefs.IsNotFound(err) {
-			return // its service was removed
-		}
-		err = errors.New("a manager runs an older meshswarm, which also shows it to viewers with --logs")
-	}
-	if err != nil {
+	if err != nil && !errdefs.IsNotFound(err) { // its service may have been removed
 		fmt.Fprintf(t.p.Err, "warning: the output stays in the log of task %s: %v\n", t.id, err)
 	}
 }

@@ -211,8 +211,7 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 	if spec.Labels[state.LabelWeb] == "" {
 		return nil
 	}
-	_, err := ownapi.New(node).Level(ctx)
-	if err != nil {
+	if _, err := ownapi.New(node).Level(ctx); err != nil { // a swarm that is too old would ignore these defaults
 		return err
 	}
 

@@ -231,7 +231,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 // explainNoLeader adds the problems of a swarm without a leader. It returns the command's error, which is ifMissing
 // unless enough managers run.
 func (s *swarmStatus) explainNoLeader(ctx context.Context, node *client.Client, ifMissing error) error {
-	managers, _ := ownapi.New(node).Managers(ctx) // 0.5 lacks the route
+	managers, _ := ownapi.New(node).Managers(ctx) // without an answer, ifMissing has to do
 	s.Problems = append(s.Problems, health.Leaderless(managers)...)
 	if health.MajorityRuns(managers) {
 		return errors.New("this manager cannot report on the swarm until an election succeeds")

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
@@ -98,20 +97,16 @@ func switchCoverage(ctx context.Context, p *command.Program, node *client.Client
 	return err
 }
 
+// setBackups also works on a swarm that is too old, which needs a backup before its upgrade. It fails if the leader has
+// ignored a part of the setting.
 func setBackups(ctx context.Context, node *client.Client, s ownapi.BackupSetting) (ownapi.BackupOutcome, error) {
 	outcome, err := ownapi.New(node).KeepBackups(ctx, s)
-	wantsVolumes := s.Volumes != nil && *s.Volumes
-	if err == nil && wantsVolumes && !outcome.Volumes {
-		err = errors.New("the leader runs an older meshswarm, and backs up only the swarm's state: upgrade all " +
-			"nodes, and run `meshswarm backup --volumes`")
-	}
-	// An older leader ignores Images. If that is all that the request has, it misses the store.
-	isOnlyImages := s.Store == "" && s.Volumes == nil
-	ignoresImages := (err == nil && s.Images != nil && *s.Images && !outcome.Images) ||
-		(isOnlyImages && errdefs.IsInvalidArgument(err))
-	if ignoresImages {
-		err = errors.New("the leader runs an older meshswarm, and backs up no images: upgrade all nodes, and run " +
-			"`meshswarm backup --images`")
+	switch {
+	case err != nil:
+	case command.ValueOf(s.Volumes) && !outcome.Volumes:
+		err = fmt.Errorf("the backups have no volumes: %w", ownapi.ErrOldSwarm)
+	case command.ValueOf(s.Images) && !outcome.Images:
+		err = fmt.Errorf("the backups have no images: %w", ownapi.ErrOldSwarm)
 	}
 	return outcome, err
 }

@@ -171,7 +171,7 @@ func reportMetrics(ctx context.Context, p *command.Program, node *client.Client,
 	for {
 		stats, err := ownapi.New(node).Stats(ctx)
 		if err != nil {
-			return // an older manager, or the time is up: `meshswarm status` names a failure, too
+			return // the time is up: `meshswarm status` names a failure, too
 		}
 		at, _ := netip.ParseAddrPort(stats.MetricsAddr)
 		switch want, err := state.MetricsAddr(label, at.Addr()); {

@@ -2,14 +2,13 @@ package swarm
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -46,20 +45,11 @@ func (w *webFlags) change(c *cli.Context, spec *swarm.Spec) {
 	set("web-proxy-protocol-from", state.LabelWebProxyProtocolFrom, w.proxyProtocolFrom)
 }
 
-// check refuses a setting that an older manager would store and ignore.
+// check keeps the load balancers from a swarm that is too old, which would store them and not require their header.
 func (w *webFlags) check(ctx context.Context, node *client.Client) error {
 	if w.proxyProtocolFrom == "" {
 		return nil
 	}
-	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
-	if err != nil {
-		return err
-	}
-	for _, n := range nodes {
-		if n.ManagerStatus != nil && !feature.ProxyProtocol.At(state.ProgramOf(n.Description).Level) {
-			return fmt.Errorf("--web-proxy-protocol-from needs %s on all nodes, and %s runs an older version: "+
-				"upgrade them first", feature.ProxyProtocol.Release(), n.Description.Hostname)
-		}
-	}
-	return nil
+	_, err := ownapi.New(node).Level(ctx)
+	return err
 }

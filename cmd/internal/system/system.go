@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/containerd/errdefs"
@@ -98,7 +97,7 @@ func describe(n target, err error) error {
 		return nil
 	case !refused || refusal.Message == "":
 		return fmt.Errorf("%s: %w", n.name, err)
-	case refusal.Code == http.StatusNotFound && refusal.Message == "page not found":
+	case ownapi.IsUnknownRoute(err): // a worker cannot ask for the swarm's level
 		return fmt.Errorf("%s: it or the manager is too old for this command: run `meshswarm upgrade`", n.name)
 	}
 	return fmt.Errorf("%s: %s", n.name, refusal.Message)

@@ -223,9 +223,6 @@ func checkSameStore(
 			state.LabelVolumeOffSite)
 	}
 	switch same, err := swarm.CompareStore(ctx, set.OffSiteSecret, o); {
-	case errors.Is(err, ownapi.ErrCannotCompare):
-		return fmt.Errorf("%w: upgrade it, leave out --outside to use the store in secret %s, or restore with --as "+
-			"NAME", err, set.Policy.OffSite)
 	case err != nil || same:
 		return err
 	case set.Policy.OffSite == state.SwarmStore:

@@ -60,7 +60,7 @@ func spanText(s snapshot.Span) string {
 	return from.Local().Format(time.DateTime) + " to " + s.To.Local().Format(time.DateTime)
 }
 
-// printSpans tells people which times --time accepts.
+// printSpans tells users which times --time accepts.
 func (c *catalog) printSpans(w io.Writer) {
 	done := map[string]bool{}
 	isTooShort := func(s snapshot.Span) bool { return spanText(s) == "" }

@@ -11,7 +11,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -37,12 +36,7 @@ func logsCommand(p *command.Program) *cli.Command {
 			if err := command.MaxArgs(c, 1); err != nil {
 				return err
 			}
-			err := o.run(c, p, node)
-			if logview.NeedsUpgrade(err) {
-				return fmt.Errorf("nodes record requests from %s on: see `meshswarm upgrade`. Until then, a site "+
-					"with the option log writes them to `meshswarm node logs NODE`", feature.KeptLogs.Release())
-			}
-			return err
+			return o.run(c, p, node)
 		}),
 	}
 }

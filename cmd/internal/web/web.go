@@ -4,7 +4,6 @@ package web
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -33,16 +31,6 @@ func Command(p *command.Program) *cli.Command {
 	}
 }
 
-// explain replaces the error of a manager that is too old to know sites by advice to upgrade.
-func explain(c *cli.Context, node *client.Client, err error) error {
-	if ownapi.StatusOf(err) == http.StatusNotFound {
-		if _, err := ownapi.New(node).Sites(c.Context); ownapi.StatusOf(err) == http.StatusNotFound {
-			return fmt.Errorf("sites need %s on all nodes: see `meshswarm upgrade`", feature.Sites.Release())
-		}
-	}
-	return err
-}
-
 func authorityCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "ca", Usage: "Print the certificate of the swarm's authority for sites",
@@ -51,7 +39,7 @@ func authorityCommand(p *command.Program) *cli.Command {
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			authority, err := ownapi.New(node).SiteAuthority(c.Context)
 			fmt.Fprint(p.Out, authority.Cert)
-			return explain(c, node, err)
+			return err
 		}),
 	}
 }
@@ -63,7 +51,7 @@ func retryCommand(p *command.Program) *cli.Command {
 			"failures per domain and hour, so first fix what `meshswarm web ls` shows.",
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			if err := ownapi.New(node).RetryCertificate(c.Context, c.Args().First()); err != nil {
-				return explain(c, node, err)
+				return err
 			}
 			fmt.Fprintln(p.Out, "The leader asks the CA again: `meshswarm web ls` shows the outcome.")
 			return nil
@@ -82,7 +70,7 @@ func listCommand(p *command.Program) *cli.Command {
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			all, err := ownapi.New(node).Sites(c.Context)
 			if err != nil {
-				return explain(c, node, err)
+				return err
 			}
 			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",

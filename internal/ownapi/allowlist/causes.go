@@ -30,20 +30,16 @@ concurrent map|all goroutines are asleep|stack overflow
 const maxCauses = 3
 
 // causePattern matches one of the causes anywhere. It is compiled at its first use.
-var causePattern = sync.OnceValue(func() *regexp.Regexp { return anyOf(causes) })
-
-func anyOf(list string) *regexp.Regexp {
-	re := regexp.MustCompile(`\b(?:` + strings.ReplaceAll(strings.TrimSpace(list), "\n", "|") + `)\b`)
+var causePattern = sync.OnceValue(func() *regexp.Regexp {
+	re := regexp.MustCompile(`\b(?:` + strings.ReplaceAll(strings.TrimSpace(causes), "\n", "|") + `)\b`)
 	re.Longest()
 	return re
-}
+})
 
 // withCauses returns start, which may be empty, followed by the causes that occur in rest, and Hidden.
-func withCauses(start, rest string) string { return withMatches(causePattern(), start, rest) }
-
-func withMatches(pattern *regexp.Regexp, start, rest string) string {
+func withCauses(start, rest string) string {
 	var found []string
-	for _, cause := range pattern.FindAllString(rest, -1) {
+	for _, cause := range causePattern().FindAllString(rest, -1) {
 		if len(found) < maxCauses && !slices.Contains(found, cause) {
 			found = append(found, cause)
 		}

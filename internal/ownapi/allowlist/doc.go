@@ -6,13 +6,12 @@
 //	labels.go    the labels
 //	text.go      what is left of a message; reasons.go finds its marks
 //	causes.go    what is left of another program's words
-//	phrases.go   the words of the messages that older releases have left unmarked
 //	list.go      applies a list to JSON, and copy.go to a Go value
 //	log.go       applies them to a node's log
 //
 // List only names, numbers, states and times: nothing that a user may fill with a password, and nothing that a task
 // prints. TestNoValueLeaves in integration/trust plants a secret in each key of a Compose file.
 //
-// The filter runs where the data leaves, and not where it is stored. It therefore also covers what older nodes report.
+// The filter runs where the data leaves, and not where it is stored. It therefore also covers what was stored long ago.
 // Filtering twice changes nothing. The package has no IO, and everything is safe for concurrent use.
 package allowlist

@@ -100,21 +100,19 @@ func (texts *filter) reduceRecord(record []attr) string {
 	debug := last["level"] == slog.LevelDebug.String()
 	whole := !debug && slices.Contains(plainComponents, last["component"])
 	filtered := last[LogFiltered.Key] == "true"
-	// Older releases log a task's message and error without LogFiltered.
-	olderTaskStatus := !filtered && last["task"] != "" && strings.HasPrefix(last["msg"], "task ")
+	// Stored lines from before LogFiltered have a task's whole message, which may quote its output.
+	rawTaskStatus := !filtered && last["task"] != "" && strings.HasPrefix(last["msg"], "task ")
 	var words []string
 	for _, a := range record {
 		switch {
 		case whole || slices.Contains(logKeys, a.key):
 			a.value = withoutLogin(a.value)
 		case filtered && slices.Contains([]string{"msg", "err", LogFiltered.Key}, a.key):
-		case a.key == "err" && olderTaskStatus:
-			a.value = texts.reduceMessage(a.value)
 		case a.key == "err":
 			a.value = Shown(reason.Foreign(a.value))
 		case a.key != "msg":
 			a.value = "***"
-		case olderTaskStatus:
+		case rawTaskStatus:
 			a.value = "task " + texts.reduceMessage(strings.TrimPrefix(a.value, "task "))
 		case debug && !plainWords.MatchString(a.value): // libraries log at that level, with values in their messages
 			a.value = withCauses("", a.value)

@@ -23,10 +23,10 @@ func TestLog(t *testing.T) {
 			info + `msg="node is ready" node=n1 addr=192.0.2.1`, info + `msg="node is ready" node=n1 addr=192.0.2.1`},
 		"a hook's error in 0.4": {
 			info + `msg="task running post_start" task=t err="post_start failed: sh: exit code 3: \" addr=hunter2"`,
-			info + `msg="task running post_start" task=t err="post_start failed: exit code 3 ` + Hidden + `"`},
+			info + `msg="task ` + Hidden + `" task=t err="exit code 3 ` + Hidden + `"`},
 		"a health check's output in a message of 0.4": {
 			info + `msg="task is not healthy yet: the health check exited with 1: hunter2" task=t`,
-			info + `msg="task is not healthy yet: the health check exited with 1 ` + Hidden + `" task=t`},
+			info + `msg="task the health check exited with 1 ` + Hidden + `" task=t`},
 		"a request": {
 			info + `msg=request site=a.test path=/reset/hunter2 status=200`,
 			info + `msg=request site=a.test path=*** status=200`},

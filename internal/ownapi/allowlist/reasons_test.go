@@ -99,20 +99,7 @@ func checkFiltered[T any](t *testing.T, list List, object T, whole reason.Messag
 	}
 }
 
-// TestPhrasesAreForOlderReleases: the words that phrases.go knows mean nothing in a text of today.
-func TestPhrasesAreForOlderReleases(t *testing.T) {
-	const text = "create volume: has no copy yet: permission denied"
-	for want, m := range map[string]reason.Message{
-		"create volume: has no copy yet: permission denied " + Hidden: reason.FromText(text),
-		"permission denied " + Hidden:                                 reason.FromError(errors.New(text)),
-	} {
-		if got := Shown(reason.TableOf(m).Of(text)); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-// TestEachMessageHasATable: a message that is listed without a table could only be judged by its words.
+// TestEachMessageHasATable: a message that is listed without a table would be hidden from viewers.
 func TestEachMessageHasATable(t *testing.T) {
 	var check func(path string, f *fields)
 	check = func(path string, f *fields) {

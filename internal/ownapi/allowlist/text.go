@@ -10,8 +10,8 @@ import (
 
 // Messages quote what must stay in the swarm: an engine names the command that it cannot start, the scheduler the
 // constraint that no node meets, and a failed hook its output. Their writers mark those parts, and Shown leaves them
-// out. Of another program's words, only the causes in causes.go are kept. What an older release has left unmarked is
-// kept as far as it consists of the phrases in phrases.go.
+// out. Of another program's words, only the causes in causes.go are kept. A stored text without marks counts as another
+// program's.
 
 // Hidden ends a text of which a part is left out.
 const Hidden = "(details are for admins)"
@@ -22,12 +22,11 @@ func Shown(m reason.Message) string {
 	hidden := false
 	for part, mark := range m.Parts() {
 		switch {
-		case mark == reason.MarkUnknown:
-			part = Text(part)
-		case mark == reason.MarkForeign, mark != reason.MarkPublic && strings.HasSuffix(shown, ": "):
-			part = withCauses("", part)
-		case mark != reason.MarkPublic:
+		case mark == reason.MarkPublic:
+		case mark == reason.MarkPrivate && !strings.HasSuffix(shown, ": "):
 			part = Hidden
+		default:
+			part = withCauses("", part)
 		}
 		if rest, isCut := strings.CutSuffix(part, Hidden); isCut {
 			hidden = true

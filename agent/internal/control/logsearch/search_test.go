@@ -278,7 +278,7 @@ func TestResumedSearch(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		s := newSwarm(t, "a")
 		s.write("a", "printed")
-		q := logs.Query{Stack: "shop", Follow: true, NodeSince: &logs.NodeTimes{"a": time.Now()}}
+		q := logs.Query{Stack: "shop", Follow: true, NodeSince: logs.NodeTimes{"a": time.Now()}}
 		s.write("a", "missed")
 		s.setFault("a", "refuse")
 		got := s.search(q, func() {

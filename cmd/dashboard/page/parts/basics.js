@@ -102,4 +102,4 @@ export function lastRun({ Current, Last, Failed }) {
 
 // Says why there are no numbers, if the manager has not given any.
 export const NoStats = ({ answer }) =>
-  answer.Error && html`<${Empty}>${answer.Missing ? t.stats.missing : t.stats.failed(answer.Error)}<//>`;
+  answer.Error && html`<${Empty}>${t.stats.failed(answer.Error)}<//>`;

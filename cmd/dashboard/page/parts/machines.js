@@ -1,4 +1,4 @@
-// The nodes as a picture: each with its load and what runs on it, and the ways between them.
+// The nodes as a picture: each with its load and what runs on it, and the paths between them.
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
@@ -27,24 +27,24 @@ const DiskMeter = ({ disk }) => html`
   <${Meter} label=${t.stats.disk} part=${usedShare(disk)}
     text=${t.stats.of(bytes(disk.Size - disk.Free), bytes(disk.Size))} />`;
 
-// The ways that a node reports, with the nodes at their ends.
-export const waysOf = (id) => Object.entries(swarm.nodeStats(id)?.Ways ?? {})
+// The paths that a node reports, with the nodes at their ends.
+export const pathsOf = (id) => Object.entries(swarm.nodeStats(id)?.Ways ?? {})
   .filter(([other]) => swarm.node(other))
-  .map(([other, Way]) => ({ ID: other, Name: swarm.node(other).Name, Way }))
+  .map(([other, Path]) => ({ ID: other, Name: swarm.node(other).Name, Path }))
   .sort((a, b) => swarm.compareNames(a.Name, b.Name));
-export const wayTone = (way) => ({ direct: 'good', relayed: 'warn' })[way] ?? 'bad';
+export const pathTone = (path) => ({ direct: 'good', relayed: 'warn' })[path] ?? 'bad';
 
-// A way that is not direct is on the card of the end that has more of them, because the cause is there.
+// A path that is not direct is on the card of the end that has more of them, because the cause is there.
 function detoursOf(id) {
-  const count = (of, way) => Object.values(swarm.nodeStats(of)?.Ways ?? {}).filter((one) => one === way).length;
-  return waysOf(id).filter((w) => w.Way !== 'direct' && count(id, w.Way) >= count(w.ID, w.Way));
+  const count = (of, path) => Object.values(swarm.nodeStats(of)?.Ways ?? {}).filter((one) => one === path).length;
+  return pathsOf(id).filter((w) => w.Path !== 'direct' && count(id, w.Path) >= count(w.ID, w.Path));
 }
 
 export function Machine({ node }) {
   const stats = swarm.nodeStats(node.ID);
   const here = [...swarm.groupBy(swarm.tasksOn(node.ID).filter(swarm.current), (task) => swarm.service(task.Service))];
   const stacks = swarm.groupBy(here.slice(0, maxServices), ([s]) => s.Stack);
-  const detours = swarm.groupBy(detoursOf(node.ID), (w) => w.Way);
+  const detours = swarm.groupBy(detoursOf(node.ID), (w) => w.Path);
   const chip = ([s, tasks]) => html`
     <a class="chip" href=${to('services', s.ID)} title=${s.Name}>
       <${Dot}
@@ -61,8 +61,8 @@ export function Machine({ node }) {
       </div>
       ${stats && html`<${Load} stats=${stats} />`}
       ${stats?.EngineError && html`<p class="error">${stats.EngineError}</p>`}
-      ${[...detours].map(([way, ends]) => html`
-        <small><${Dot} tone=${wayTone(way)} /> ${t.ways[way]?.(ends.map((end) => end.Name))}</small>`)}
+      ${[...detours].map(([path, ends]) => html`
+        <small><${Dot} tone=${pathTone(path)} /> ${t.paths[path]?.(ends.map((end) => end.Name))}</small>`)}
       ${[...stacks].map(([stack, services]) => html`
         <div class="chips"><small>${stack || t.overview.loose}</small>${services.map(chip)}</div>`)}
       ${here.length > maxServices && html`<small>${t.overview.more(here.length - maxServices)}</small>`}
@@ -71,7 +71,7 @@ export function Machine({ node }) {
 }
 
 // The nodes in a ring. The cards and each node's page say the same in words.
-export function Ways({ nodes }) {
+export function Paths({ nodes }) {
   if (nodes.length < 2 || nodes.length > maxRing || !swarm.statsAnswer().Value) return null;
   const turn = nodes.length === 2 ? 0.25 : 0;
   const at = (i, radius = 1) => {
@@ -79,22 +79,22 @@ export function Ways({ nodes }) {
     return { x: 130 + 76 * radius * Math.sin(angle), y: 88 - 58 * radius * Math.cos(angle) };
   };
   const lines = nodes.flatMap((a, i) => nodes.slice(0, i).map((b, j) => {
-    const ways = [swarm.nodeStats(a.ID)?.Ways?.[b.ID], swarm.nodeStats(b.ID)?.Ways?.[a.ID]].filter(Boolean);
-    if (a.State === 'down' || b.State === 'down') ways.push('none');
-    return { tone: swarm.worst(ways.map(wayTone)), d: `M${at(i).x} ${at(i).y}L${at(j).x} ${at(j).y}` };
+    const paths = [swarm.nodeStats(a.ID)?.Ways?.[b.ID], swarm.nodeStats(b.ID)?.Ways?.[a.ID]].filter(Boolean);
+    if (a.State === 'down' || b.State === 'down') paths.push('none');
+    return { tone: swarm.worst(paths.map(pathTone)), d: `M${at(i).x} ${at(i).y}L${at(j).x} ${at(j).y}` };
   }));
   const short = (name) => (name.length > 12 ? `${name.slice(0, 5)}…${name.slice(-6)}` : name);
   return html`
-    <figure class="machine ways">
-      <h3>${t.ways.picture}</h3>
-      <svg viewBox="0 0 260 176" role="img" aria-label=${t.ways.picture}>
+    <figure class="machine paths">
+      <h3>${t.paths.picture}</h3>
+      <svg viewBox="0 0 260 176" role="img" aria-label=${t.paths.picture}>
         ${lines.map(({ tone, d }) => html`<path class=${tone} d=${d} />`)}
         ${nodes.map((n, i) => html`
           <circle class=${swarm.nodeTone(n)} cx=${at(i).x} cy=${at(i).y} r=${n.Role === 'manager' ? 8 : 6} />
           <text x=${at(i, 1.2).x} y=${at(i).y + (at(i).y < 89 ? -17 : 19)}>${short(n.Name)}</text>`)}
       </svg>
       <figcaption>
-        ${Object.entries(t.ways.word).map(([way, word]) => html`<small class="key ${wayTone(way)}">${word}</small>`)}
+        ${Object.entries(t.paths.word).map(([key, word]) => html`<small class="key ${pathTone(key)}">${word}</small>`)}
       </figcaption>
     </figure>`;
 }

@@ -9,7 +9,7 @@ import { Badge, Card, Facts, NodeLink, Page, labelList } from '../parts/basics.j
 import { History } from '../parts/charts.js';
 import { Action } from '../parts/confirm.js';
 import { TaskTable } from '../parts/lists.js';
-import { Load, NodeBadge, fullest, nodeRole, nodeState, usedShare, wayTone, waysOf } from '../parts/machines.js';
+import { Load, NodeBadge, fullest, nodeRole, nodeState, pathTone, pathsOf, usedShare } from '../parts/machines.js';
 import { Problems } from '../parts/problems.js';
 import { Table, numberColumn } from '../parts/table.js';
 import { NodeVolumes } from './resources.js';
@@ -63,12 +63,12 @@ function Known({ node: n }) {
             [t.service.id, n.ID],
           ]} />
         <//>
-        <${Card} title=${t.ways.title}>
-          <${Table} name=${t.ways.title} rows=${waysOf(n.ID)} filter=${false} empty=${t.ways.quiet} columns=${[
+        <${Card} title=${t.paths.title}>
+          <${Table} name=${t.paths.title} rows=${pathsOf(n.ID)} filter=${false} empty=${t.paths.quiet} columns=${[
             nameColumn,
             {
-              title: t.column.way, value: (w) => t.ways.word[w.Way],
-              show: (w) => html`<${Badge} tone=${wayTone(w.Way)}>${t.ways.word[w.Way]}<//>`,
+              title: t.column.path, value: (w) => t.paths.word[w.Path],
+              show: (w) => html`<${Badge} tone=${pathTone(w.Path)}>${t.paths.word[w.Path]}<//>`,
             },
           ]} />
         <//>

@@ -6,7 +6,7 @@ import { bytes, cores, count } from '../format.js';
 import * as swarm from '../model.js';
 import { Page } from '../parts/basics.js';
 import { Icon } from '../parts/icons.js';
-import { Machine, Ways } from '../parts/machines.js';
+import { Machine, Paths } from '../parts/machines.js';
 import { Problems } from '../parts/problems.js';
 import { Sites } from '../parts/sites.js';
 import { Traffic } from '../parts/traffic.js';
@@ -34,7 +34,7 @@ export function Overview() {
         </div>
         <div class="machines">
           ${shown.map((n) => html`<${Machine} key=${n.ID} node=${n} />`)}
-          <${Ways} nodes=${nodes} />
+          <${Paths} nodes=${nodes} />
         </div>
       </section>
     <//>`;
