@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,6 +29,9 @@ func TestReleasedLabels(t *testing.T) {
 		var o volume.CreateOptions
 		if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
 			t.Errorf("%s %s: %v", r.Method, r.URL, err)
+		}
+		if o.Labels[stackvolume.LabelID] != "" { // it is random
+			o.Labels[stackvolume.LabelID] = "VOLUME-ID"
 		}
 		add("volume", o.Labels)
 		_, _ = w.Write([]byte("{}"))

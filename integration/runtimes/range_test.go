@@ -28,8 +28,9 @@ var rangeProbes = []probe{
 	{name: "high PUID", want: "1000680000:1000680000 700; written",
 		run: run("-e PUID=1000680000 -v VOLUME:/data {probe} mkdir:/data/a chown:/data/a:1000680000 " +
 			"become:1000680000 owner:/data/a write:/data/a/b")},
-	{name: "bind mount on the directory of the image's user", want: "access: permission denied; write: permission denied",
-		run: run("-v HOSTDIR:/store {nobody} access:/store write:/store/a"),
+	{name: "bind mount on the directory of the image's user",
+		want: "access: permission denied; write: permission denied",
+		run:  run("-v HOSTDIR:/store {nobody} access:/store write:/store/a"),
 		differs: map[kind]difference{
 			ranged: {"written", ownDir}, emulated: {"written", oneUser}, gvisor: {"written", oneOwner},
 		}},
