@@ -39,7 +39,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.node }} has no way to {{ $value }} other nodes."
+          summary: "Node {{ $labels.node }} has no path to {{ $value }} other nodes."
           command: meshswarm doctor network
 
       - alert: MeshswarmNodeMemoryLow
