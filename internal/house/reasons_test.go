@@ -32,23 +32,18 @@ func TestNoDecisionByText(t *testing.T) {
 	}
 }
 
-// textReaders are the functions that recognize a message by its words, as older releases need.
+// textReaders are the functions that recognize a message by its words, as stored data needs.
 var textReaders = []string{
 	"reason.FromText",
 }
 
 // mayReadText has the files that may call them, each with the reason. Other code reaches them only through
-// reason.Table.Of and reason.FromHeader, for a text that has come without its marks.
+// reason.Table.Of, for a text that was stored without its marks.
 var mayReadText = map[string]string{
-	"agent/access/rule.go":         "released functions that take a text",
-	"agent/task/executor.go":       "a released function that takes a text",
-	"raft/state/cloned_node.go":    "a released function that takes a text",
-	"raft/state/readiness.go":      "a released function that takes a text",
-	"raft/state/without_tasks.go":  "a released function that takes a text",
 	"cmd/internal/service/logs.go": "a hint for an error in Docker's stream of logs, which has room only for a text",
 }
 
-// TestTodaysMessagesAreMarked: only what older releases have written is recognized by its words.
+// TestTodaysMessagesAreMarked: only what was stored without marks is recognized by its words.
 func TestTodaysMessagesAreMarked(t *testing.T) {
 	for _, s := range sources(t) {
 		if s.forTests() || within(s.dir(), "integration") || mayReadText[s.path] != "" {
