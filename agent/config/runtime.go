@@ -51,11 +51,9 @@ func (c RuntimeChoice) Name() string {
 // Chosen reports whether the node's owner has asked for the runtime.
 func (c RuntimeChoice) Chosen() bool { return c.Why == whyChosen }
 
-// CheckRuntime returns why this machine cannot run a runtime, which is a value of Flags.OCIRuntime, for a new node.
-func CheckRuntime(runtime string) error { return RuntimeCheck("")(runtime) }
-
-// RuntimeCheck returns a function like CheckRuntime for the node of a data directory. An existing engine keeps its kind
-// of users, real or emulated, which affects the result.
+// RuntimeCheck returns a function that says why this machine cannot run a runtime, which is a value of
+// Flags.OCIRuntime, for the node of a data directory. An existing engine keeps its kind of users, real or emulated,
+// which affects the result.
 func RuntimeCheck(dataDir string) func(runtime string) error {
 	dir := ""
 	if dataDir != "" {

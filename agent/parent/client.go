@@ -3,6 +3,7 @@ package parent
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -67,11 +68,20 @@ func Connect(check func() error) (*Client, error) {
 		return c, nil
 	}
 
-	if err := check(); err != nil {
-		return nil, errors.Join(err, conn.Send(message{Kind: kindFailed, Text: err.Error()}))
+	if !isParentsProgram() { // the way back from a failed upgrade must stay open
+		if err := check(); err != nil {
+			return nil, errors.Join(err, conn.Send(message{Kind: kindFailed, Text: err.Error()}))
+		}
 	}
 	c.say(message{Kind: kindStarted})
 	return c, nil
+}
+
+// isParentsProgram reports whether this process runs the same file as its parent.
+func isParentsProgram() bool {
+	own, ownErr := os.Stat(self)
+	parents, parentErr := os.Stat(fmt.Sprintf("/proc/%d/exe", os.Getppid()))
+	return ownErr == nil && parentErr == nil && os.SameFile(own, parents)
 }
 
 // Listen reads the parent's messages, and sends heartbeats during a trial, as long as the process runs. It calls stop

@@ -53,7 +53,7 @@ func runAgent(version string) {
 		os.Exit(3)
 	}
 	c, err := Connect(func() error {
-		if version == "refusing" {
+		if version == "refusing" || version == "old" { // the parent's own program is not asked
 			return errors.New("too old")
 		}
 		return nil

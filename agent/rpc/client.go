@@ -51,8 +51,6 @@ type Client struct {
 	cfg         ClientConfig
 	shortFrames *rate.Limiter
 	wrongPeers  wrongPeers
-	// oldManagers has the addresses at which the last raft stream has failed with ErrOldManager.
-	oldManagers sync.Map
 
 	mu        sync.Mutex
 	identity  *secrets.Identity // of transport

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -85,12 +84,5 @@ func TestOldManagerIsNamed(t *testing.T) {
 	if _, err := stream.Dial("m2", addr, time.Minute); !errors.Is(err, ErrOldManager) {
 		t.Errorf("dial an old manager: %v", err)
 	}
-	if got := client.OldManagers(); !slices.Equal(got, []string{addr}) {
-		t.Errorf("the old managers are %q, want %s", got, addr)
-	}
-
 	serving.Wait()
-	if _, err := stream.Dial("m2", addr, time.Minute); err == nil || len(client.OldManagers()) > 0 {
-		t.Errorf("after it has stopped: %v, and the old managers are %q", err, client.OldManagers())
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,11 +26,6 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 	defer cancel()
 
 	c, err := s.client.dial(ctx, addr, ProtoRaft)
-	if errors.Is(err, ErrOldManager) {
-		s.client.oldManagers.Store(addr, true)
-	} else {
-		s.client.oldManagers.Delete(addr)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -50,15 +44,6 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 
 // ErrOldManager: the other manager does not offer ProtoRaft. So old and new managers never form a majority together.
 var ErrOldManager = errors.New("the versions differ: that manager runs a meshswarm from before " + state.OldestRelease)
-
-// OldManagers returns the sorted addresses of the managers that have last refused a raft stream with ErrOldManager.
-func (c *Client) OldManagers() (addrs []string) {
-	for addr := range c.oldManagers.Range {
-		addrs = append(addrs, addr.(string))
-	}
-	slices.Sort(addrs)
-	return addrs
-}
 
 // trustedConn is a connection from another node that does not carry HTTP: a raft stream, or a connection to the relay.
 // It is closed when this node no longer trusts the CA of the peer's certificate. The peer then reconnects.

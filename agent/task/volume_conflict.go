@@ -20,9 +20,6 @@ var errConflict = errors.New("waits until another task has stopped")
 // prevent that, because a node that returns gets the order to stop the old task together with the new task. Only tasks
 // in the same slot of a service count. The service is compared by name, because it may have been removed and created
 // again.
-//
-// A hook that must run alone waits for all started tasks that write to its files, and tasks with these files wait for
-// the hook.
 func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 	files := writables(t)
 	if len(files) == 0 {
@@ -37,7 +34,7 @@ func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 			continue
 		}
 		replaced := stops && other.Task.ServiceName == t.Task.ServiceName && other.Task.Place() == t.Task.Place()
-		if !replaced && !waitsBecauseOfHook(&t.Task, &other.Task, now) {
+		if !replaced {
 			continue
 		}
 		if slices.ContainsFunc(writables(other), func(d writable) bool { return slices.Contains(files, d) }) {
@@ -45,17 +42,6 @@ func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 		}
 	}
 	return ""
-}
-
-// waitsBecauseOfHook reports whether t waits for another task with the same files because one of the two must be alone.
-func waitsBecauseOfHook(t, other *state.Task, otherState swarm.TaskState) bool {
-	if !t.Alone {
-		return other.Alone
-	}
-	if state.Rank(otherState) >= state.Rank(swarm.TaskStateStarting) {
-		return true
-	}
-	return other.Alone && other.ID < t.ID // of two such hooks that have not started, the lower ID comes first
 }
 
 // crashWait is how long a files task waits for a task that has just started, in case that one crashes.

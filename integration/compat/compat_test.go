@@ -36,7 +36,7 @@ func judge(t *testing.T, found []compattest.Difference) []string {
 // TestEverydayCommands: a script of the last release gets the same results today.
 func TestEverydayCommands(t *testing.T) {
 	last, program := releasedtest.Last(), lab.Binary(t)
-	was := stepsOf(t, last.Version, releases.Program(t, last.Commit))
+	was := stepsOf(t, last.Version, releases.Last(t))
 	now := stepsOf(t, "today", program)
 	for _, complaint := range judge(t, compare(was, now)) {
 		t.Errorf("%s: %s", acceptedFile, complaint)

@@ -71,7 +71,7 @@ func testAnyPast(t *testing.T, l *lab.Lab, seed int) {
 			continue
 		case step <= 2:
 			release, command := releasedtest.Last(), *l
-			command.Binary = releases.Program(t, release.Commit)
+			command.Binary = releases.Last(t)
 			files = anyFiles(r)
 			out, code = run(&command, files, "--prune --quiet", stack)
 			t.Logf("%s deploys:\n%s%s", release.Version, files, out)

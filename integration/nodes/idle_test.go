@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
 
 var (
@@ -117,7 +116,7 @@ func startCandidates(b *testing.B, nodes int) []*meteredSwarm {
 	if *idleAlone {
 		return swarms
 	}
-	return append(swarms, startMeteredSwarm(b, releases.Program(b, releasedtest.Last().Commit), "", nodes))
+	return append(swarms, startMeteredSwarm(b, releases.Last(b), "", nodes))
 }
 
 func (size idleSize) measure(b *testing.B) (rows idleTable) {

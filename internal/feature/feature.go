@@ -1,7 +1,7 @@
-// Package feature says from which level (state.Level) a swarm or a node supports each feature. Its table, in table.go,
-// is the only place that knows these numbers. Other code asks for a feature by name:
+// Package feature says from which level (state.Level) a swarm or a node supports each unreleased feature. Its table, in
+// table.go, is the only place that knows these numbers. Other code asks for a feature by name:
 //
-//	if feature.Probes.At(view.Level()) {
+//	if feature.Shields.At(view.Level()) {
 //
 // A row also lists the labels, site options and routes with which users ask for the feature. The API refuses those
 // below the row's level (agent/api/features.go, agent/internal/control/validate/features.go), so they need no check of
@@ -17,13 +17,13 @@ import (
 	"github.com/containerd/errdefs"
 )
 
-// Feature is something that the programs of earlier releases would ignore, or handle wrongly.
+// Feature is something that the last release would ignore, or handle wrongly.
 type Feature struct {
 	level int
 	// name is the subject of the refusal's sentence, in the singular. instead is what the user can do without
 	// upgrading, if anything.
 	name, instead string
-	// class decides the refusal's HTTP status, on which released clients rely. The default is 400.
+	// class decides the refusal's HTTP status. The default is 400.
 	class error
 
 	// Labels are those of services, and Settings those of the swarm. An entry is KEY for any value, KEY=ITEM for an
@@ -44,8 +44,8 @@ func (f *Feature) At(level int) bool { return level >= f.level }
 // Level returns the first level with the feature.
 func (f *Feature) Level() int { return f.level }
 
-// Release names the first release with the feature, such as "meshswarm 0.4".
-func (f *Feature) Release() string { return "meshswarm " + releases[f.level] }
+// Release names the first release with the feature, such as "meshswarm 0.7".
+func (f *Feature) Release() string { return "meshswarm " + nextRelease }
 
 // Check returns the feature's refusal if a swarm with this level lacks it.
 func (f *Feature) Check(level int) error {
@@ -80,42 +80,39 @@ func (r *refusal) Unwrap() error { return cmp.Or[error](r.feature.class, errdefs
 // All returns the rows of the table.
 func All() []*Feature { return slices.Clone(table) }
 
-// OfLabel returns the newest feature that a service's label asks for. Like the other lookups, it returns Base if the
+// OfLabel returns the feature that a service's label asks for. Like the other lookups, it returns Base if the
 // table has none.
 func OfLabel(key, value string) *Feature {
-	return newest(func(f *Feature) bool { return hasLabel(f.Labels, key, value) })
+	return find(func(f *Feature) bool { return hasLabel(f.Labels, key, value) })
 }
 
-// OfSetting returns the newest feature that a label of the swarm asks for.
+// OfSetting returns the feature that a label of the swarm asks for.
 func OfSetting(key, value string) *Feature {
-	return newest(func(f *Feature) bool { return hasLabel(f.Settings, key, value) })
+	return find(func(f *Feature) bool { return hasLabel(f.Settings, key, value) })
 }
 
 // OfSiteOption returns the feature that has added an option to sites.
 func OfSiteOption(name string) *Feature {
-	return newest(func(f *Feature) bool { return slices.Contains(f.SiteOptions, name) })
+	return find(func(f *Feature) bool { return slices.Contains(f.SiteOptions, name) })
 }
 
 // OfRoute returns the feature that a route needs in the whole swarm.
 func OfRoute(method, pattern string) *Feature {
 	route := method + " " + pattern
-	return newest(func(f *Feature) bool { return slices.Contains(f.Routes, route) })
+	return find(func(f *Feature) bool { return slices.Contains(f.Routes, route) })
 }
 
 // OfNodeRoute returns the feature that a route needs on the node that it names.
 func OfNodeRoute(method, pattern string) *Feature {
 	route := method + " " + pattern
-	return newest(func(f *Feature) bool { return slices.Contains(f.NodeRoutes, route) })
+	return find(func(f *Feature) bool { return slices.Contains(f.NodeRoutes, route) })
 }
 
-func newest(matches func(*Feature) bool) *Feature {
-	found := Base
-	for _, f := range table {
-		if f.level > found.level && matches(f) {
-			found = f
-		}
+func find(matches func(*Feature) bool) *Feature {
+	if i := slices.IndexFunc(table, matches); i >= 0 {
+		return table[i]
 	}
-	return found
+	return Base
 }
 
 // hasLabel reports whether an entry matches a label. A label without a value asks for nothing.

@@ -4,58 +4,59 @@ import (
 	"testing"
 
 	"github.com/containerd/errdefs"
-
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
 
-func TestOfLabel(t *testing.T) {
+var shields = &Feature{
+	level: 7, name: "a shield", instead: "use a fence", class: errdefs.ErrNotImplemented,
+	Labels:      []string{"meshswarm.shield", "meshswarm.shields.", "meshswarm-stack.habits=duck"},
+	Settings:    []string{"meshswarm.shield.default"},
+	SiteOptions: []string{"shield"},
+	Routes:      []string{"POST /meshswarm/shields"},
+	NodeRoutes:  []string{"GET /meshswarm/nodes/{id}/shield"},
+}
+
+func TestLookups(t *testing.T) {
+	rows := table
+	table = []*Feature{shields}
+	t.Cleanup(func() { table = rows })
+
 	for _, c := range []struct {
-		key, value string
-		want       *Feature
+		name      string
+		got, want *Feature
 	}{
-		{"team", "shop", Base},
-		{"meshswarm.update.probe", "false", Probes},
-		{"meshswarm.update.probes", "true", Base},
-		{"meshswarm.schedule", "", Base},
-		{"meshswarm.publish.80/tcp", "::1", PublishAddrs},
-		{"meshswarm-stack.habits", "names,slow-start", Base},
-		{"meshswarm-stack.habits", "names,binds", PeersAndBinds},
-		{"meshswarm-stack.habits", "names peers", PeersAndBinds},
-		{"meshswarm.dns.provider", "only the swarm has it", Base},
+		{"a user's label", OfLabel("team", "shop"), Base},
+		{"a label", OfLabel("meshswarm.shield", "false"), shields},
+		{"a longer key", OfLabel("meshswarm.shielded", "true"), Base},
+		{"a label without a value", OfLabel("meshswarm.shield", ""), Base},
+		{"a prefix", OfLabel("meshswarm.shields.80/tcp", "on"), shields},
+		{"other items", OfLabel("meshswarm-stack.habits", "names,slow-start"), Base},
+		{"an item after a comma", OfLabel("meshswarm-stack.habits", "names,duck"), shields},
+		{"an item after a space", OfLabel("meshswarm-stack.habits", "names duck"), shields},
+		{"a setting on a service", OfLabel("meshswarm.shield.default", "on"), Base},
+		{"a setting", OfSetting("meshswarm.shield.default", "on"), shields},
+		{"a site option", OfSiteOption("shield"), shields},
+		{"a released site option", OfSiteOption("auth"), Base},
+		{"a route", OfRoute("POST", "/meshswarm/shields"), shields},
+		{"another method", OfRoute("GET", "/meshswarm/shields"), Base},
+		{"a node's route", OfNodeRoute("GET", "/meshswarm/nodes/{id}/shield"), shields},
+		{"a node's route in the swarm", OfRoute("GET", "/meshswarm/nodes/{id}/shield"), Base},
 	} {
-		if got := OfLabel(c.key, c.value); got != c.want {
-			t.Errorf("%s=%s asks for %q, want %q", c.key, c.value, got, c.want)
+		if c.got != c.want {
+			t.Errorf("%s asks for %q, want %q", c.name, c.got, c.want)
 		}
 	}
 }
 
 func TestCheck(t *testing.T) {
-	const want = "a one-off command needs meshswarm 0.4 on all nodes: upgrade them first (`meshswarm doctor` names " +
-		"them), or use `meshswarm exec`"
-	if err := OneOffCommands.Check(3); !errdefs.IsNotImplemented(err) || err.Error() != want {
+	const want = "a shield needs meshswarm " + nextRelease + " on all nodes: upgrade them first (`meshswarm doctor` " +
+		"names them), or use a fence"
+	if err := shields.Check(6); !errdefs.IsNotImplemented(err) || err.Error() != want {
 		t.Errorf("below its level: %v", err)
 	}
-	if err := OneOffCommands.Check(4); err != nil {
+	if err := shields.Check(7); err != nil {
 		t.Errorf("at its level: %v", err)
 	}
-	if err := Probes.Refusal(); !errdefs.IsInvalidArgument(err) {
+	if err := Base.Refusal(); !errdefs.IsInvalidArgument(err) {
 		t.Errorf("%q lacks the default class", err)
-	}
-}
-
-// A refusal must name the version that the user has to install.
-func TestEachLevelHasItsRelease(t *testing.T) {
-	first := map[int]string{}
-	for _, r := range releasedtest.Releases() {
-		if first[r.Level] == "" {
-			first[r.Level] = r.Version
-		}
-	}
-	for _, f := range table {
-		named := releases[f.level]
-		version, isReleased := first[f.level]
-		if named == "" || (isReleased && named+".0" != version) {
-			t.Errorf("%s: level %d is named %q, and came with %q", f, f.level, named, version)
-		}
 	}
 }

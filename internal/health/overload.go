@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -78,6 +80,24 @@ func answering(managers []ownapi.ManagerProbe) (count int) {
 	return count
 }
 
+// OldManagersRemedy is the next step after OldManagers.
+const OldManagersRemedy = "run `meshswarm down` there, and start them with this version"
+
+// OldManagers describes the managers that are too old to vote, or returns "" if there are none.
+func OldManagers(managers []ownapi.ManagerProbe) string {
+	var names []string
+	for _, m := range managers {
+		if m.IsOld {
+			names = append(names, OneLine(cmp.Or(m.Hostname, m.ID)))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("has managers whose versions differ: those from before meshswarm %s (%s) cannot vote "+
+		"together with this one", state.OldestRelease, strings.Join(names, ", "))
+}
+
 // Leaderless returns NoLeader with its cause, followed by the managers' own problems. managers is empty if they could
 // not be asked.
 func Leaderless(managers []ownapi.ManagerProbe) []Problem {
@@ -91,6 +111,12 @@ func Leaderless(managers []ownapi.ManagerProbe) []Problem {
 		leader.Text = noLeaderUntil + "are back"
 	}
 	found := []Problem{leader}
+	if text := OldManagers(managers); text != "" {
+		found = append(found, Problem{
+			Severity: Error, Kind: KindSwarm, Topic: "versions", Text: text + ": " + OldManagersRemedy,
+			Command: leader.Command,
+		})
+	}
 	for _, m := range managers {
 		for _, p := range paceProblems(m.ID, m.Pace) {
 			p.Name, p.Command = OneLine(cmp.Or(m.Hostname, m.ID)), leader.Command

@@ -153,7 +153,7 @@ internal/feature:
 internal/firewall:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
 internal/hostdevices:
-internal/house:
+internal/house: raft/state
 internal/lib:
 internal/logs:
 internal/oversize: raft/state
@@ -187,7 +187,8 @@ secrets:
 secrets/durable:
 
 # Tests, examples and separate modules.
-agent/internal/swarmtest: agent agent/api agent/config agent/discovery agent/dispatch agent/internal/control
+agent/internal/swarmtest: internal/backup
+    agent agent/api agent/config agent/discovery agent/dispatch agent/internal/control
     agent/internal/control/backups agent/internal/node/datadir agent/internal/node/dataplane agent/internal/node/facts
     agent/internal/node/leave agent/internal/volume agent/internal/volume/disk agent/manager agent/rpc agent/stats
     agent/task internal/health internal/ownapi raft raft/state secrets

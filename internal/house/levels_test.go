@@ -3,17 +3,20 @@ package house
 import (
 	"go/ast"
 	"go/token"
-	"path"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 var (
-	// levelName matches the names of values that hold a level, and featureLevel those of constants for one feature.
-	levelName    = regexp.MustCompile(`[lL]evel$`)
-	featureLevel = regexp.MustCompile(`^(Web|Deploy|Paths|Project|SiteOptions|Swap|Unreachable|Adapt|Backup|Guards|` +
-		`Reason|Record|Run|Seed|Stack|Final|Conversion)Level$`)
+	// levelName matches the names of values that hold a level.
+	levelName     = regexp.MustCompile(`[lL]evel$`)
 	neededRelease = regexp.MustCompile(`\b(needs?|run|from|to) meshswarm \d+\.\d`)
 )
 
@@ -22,7 +25,7 @@ var (
 func TestLevelsAreInTheTable(t *testing.T) {
 	for _, s := range sources(t) {
 		definesLevels := s.dir() == "internal/feature" || s.path == "raft/state/level.go"
-		if s.forTests() || definesLevels || strings.HasPrefix(path.Base(s.path), "compat") {
+		if s.forTests() || definesLevels {
 			continue
 		}
 		for n := range ast.Preorder(s.tree) {
@@ -33,14 +36,39 @@ func TestLevelsAreInTheTable(t *testing.T) {
 	}
 }
 
+// TestOnlyTheLastReleaseIsServed: this program works with the last release and no earlier one, so the table of features
+// has rows only for the unreleased level.
+func TestOnlyTheLastReleaseIsServed(t *testing.T) {
+	last := releasedtest.Last()
+	if state.Oldest != last.Level || !strings.HasPrefix(last.Version, state.OldestRelease+".") {
+		t.Errorf("state.Oldest is level %d of %s, and the last release is %s with level %d", state.Oldest,
+			state.OldestRelease, last.Version, last.Level)
+	}
+
+	for _, f := range feature.All() {
+		if f.Level() <= state.Oldest {
+			t.Errorf("%s is released: delete its row, and the branches that ask for it", f)
+		}
+		if f.Level() > state.Level {
+			t.Errorf("no swarm would ever support %s: raise state.Level to %d", f, f.Level())
+		}
+	}
+
+	version, err := os.ReadFile(filepath.Join(root, "cmd", "meshswarm", "VERSION"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if named := feature.Base.Release(); !strings.HasPrefix("meshswarm "+string(version), named+".") {
+		t.Errorf("refusals ask for %s, and this tree is %s", named, version)
+	}
+}
+
 func knowsLevel(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.BinaryExpr:
 		return (isLevel(n.X) && isPositiveNumber(n.Y)) || (isPositiveNumber(n.X) && isLevel(n.Y))
 	case *ast.ValueSpec:
 		return len(n.Values) > 0 && isLevel(n.Names[0]) && isPositiveNumber(n.Values[0])
-	case *ast.Ident:
-		return featureLevel.MatchString(n.Name)
 	case *ast.BasicLit:
 		return neededRelease.MatchString(n.Value)
 	}
@@ -69,9 +97,8 @@ func TestLevelRuleFindsViolations(t *testing.T) {
 		`_ = v.Level() < 6`:                        true,
 		`_ = 3 <= b.cluster.Level`:                 true,
 		`const egressLevel = 6`:                    true,
-		`f(state.RunLevel)`:                        true,
 		`f("it needs meshswarm 0.6 on all nodes")`: true,
-		`_ = feature.Probes.At(v.Level())`:         false,
+		`_ = feature.Shields.At(v.Level())`:        false,
 		`_ = head.Level > state.Level`:             false,
 		`_ = level != 0`:                           false,
 	} {

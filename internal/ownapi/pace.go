@@ -16,7 +16,9 @@ type Pace struct {
 type ManagerProbe struct {
 	ID      string `json:"ID"`
 	Answers bool   `json:"Answers"`
-	// Hostname and Pace are absent if it does not answer.
+	// IsOld is set for a manager that runs, but is too old to vote together with this one. Answers is false then.
+	IsOld bool `json:"IsOld,omitempty"`
+	// Pace is absent if it does not answer, and so is Hostname, unless it is old.
 	Hostname string `json:"Hostname,omitempty"`
 	Pace     Pace   `json:"Pace,omitzero"`
 }

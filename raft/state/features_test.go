@@ -3,22 +3,21 @@ package state
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
-// An older node serves no site of a label with an option that it does not know.
-func TestSiteOptionsHaveFeatures(t *testing.T) {
+// A node of the last release serves no site of a label with an option that it does not know.
+func TestReleasedSiteOptions(t *testing.T) {
+	today := map[string]string{}
 	for _, o := range siteOptions {
-		if feature.OfSiteOption(o.name) == feature.Base {
-			t.Errorf("the option %s has no row in internal/feature", o.name)
-		}
+		today[o.name] = ""
 	}
-}
+	releasedtest.Check(t, "site-options", today, nil)
 
-func TestProgramSupportsAllFeatures(t *testing.T) {
-	for _, f := range feature.All() {
-		if !f.At(Level) {
-			t.Errorf("no swarm would ever support %s: raise Level to %d", f, f.Level())
+	for _, name := range releasedtest.Added(t, "site-options", today) {
+		if feature.OfSiteOption(name) == feature.Base {
+			t.Errorf("the new option %s has no row in internal/feature", name)
 		}
 	}
 }

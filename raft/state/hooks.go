@@ -36,10 +36,8 @@ const LabelLasting = "meshswarm.lasting"
 const (
 	// PreStartName stands for the slot in the name of a hook's task.
 	PreStartName = "pre_start"
-	// OneOffName stands for the slot in the name of a one-off command's task. VolumeInUse begins the error of a one-off
-	// command that is refused.
-	OneOffName  = "run"
-	VolumeInUse = "it would write to a volume that is in use"
+	// OneOffName stands for the slot in the name of a one-off command's task.
+	OneOffName = "run"
 	// PreStartRuns is the message of an update that waits for a hook. If the hook fails, the message contains
 	// PreStartFailed.
 	PreStartRuns   = "waiting for pre_start"

@@ -327,7 +327,7 @@ type Task struct {
 	// Iteration is the job's iteration that the task belongs to; 0 for services that are no jobs.
 	Iteration uint64 `json:"Iteration,omitempty"`
 	// Hook is set for the task of a pre_start hook. Its Slot is that of the replica whose volumes it uses, and its
-	// place is HookPlace. Alone is set if no task that uses the same files may run beside it.
+	// place is HookPlace. Alone is only in stored tasks: it kept a hook apart from the file locks of 0.3.
 	Hook  bool `json:"Hook,omitempty"`
 	Alone bool `json:"Alone,omitempty"`
 	// OneOff is set, with Hook, for a command that a user runs once. Attached is set when that command may start.

@@ -21,7 +21,7 @@ const (
 	pluginRuntimeWhy = "MeshswarmRuntimeWhy"
 	pluginCanRun     = "MeshswarmCanRun"
 	pluginLocks      = "MeshswarmLocks"
-	pluginOldLocks   = "MeshswarmOldLocks"
+	pluginOldLocks   = "MeshswarmOldLocks" // only in stored nodes
 	pluginMaxUlimit  = "MeshswarmMaxUlimit"
 )
 
@@ -50,6 +50,12 @@ func (r Runtime) Plugins() (out []swarm.PluginDescription) {
 		out = append(out, swarm.PluginDescription{Type: pluginCanRun, Name: GVisor})
 	}
 	return out
+}
+
+// SharedLocks returns the entry for a node's list of plugins which says that file locks hold between its tasks in
+// gVisor. Only a leader of 0.6 reads it. Without it, that leader stops such tasks before their successors start.
+func SharedLocks() swarm.PluginDescription {
+	return swarm.PluginDescription{Type: pluginLocks, Name: GVisor}
 }
 
 // IsRuntimePlugin reports whether an entry is one of Runtime.Plugins, SharedLocks or MaxUlimits.

@@ -17,26 +17,6 @@ func TestRuntimeOf(t *testing.T) {
 	}
 }
 
-func TestPrivateLocks(t *testing.T) {
-	for name, tt := range map[string]struct {
-		runtime string
-		locks   []swarm.PluginDescription
-		want    bool
-	}{
-		"gVisor of 0.3":          {GVisor, nil, true},
-		"native runtime of 0.3":  {"native", nil, false},
-		"after the upgrade":      {GVisor, SharedLocks([]string{"task"}), true},
-		"beside an old task":     {GVisor, SharedLocks([]string{"other"}), false},
-		"beside countless tasks": {GVisor, SharedLocks(make([]string, 1000)), true},
-	} {
-		var d swarm.NodeDescription
-		d.Engine.Plugins = append(Runtime{Name: tt.runtime}.Plugins(), tt.locks...)
-		if got := PrivateLocks("task", &swarm.TaskSpec{}, &d); got != tt.want {
-			t.Errorf("%s: %t", name, got)
-		}
-	}
-}
-
 func TestOwnerLabel(t *testing.T) {
 	for value, ok := range map[string]bool{
 		"0": true, "999:33": true, "": false, "postgres": false, "1:": false, "-1": false, "1:2:3": false,

@@ -17,7 +17,6 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
@@ -26,7 +25,7 @@ import (
 )
 
 // Sandboxes and shims run the binary that started them, however often their node is upgraded. A node works only with
-// those of 0.6 and later, and on Docker and Podman with those of 0.5, too. The others are called old here.
+// those of 0.5 and later, which speak today's protocols. The others are called old here.
 
 const (
 	// engineTimeout bounds a request to the engine, apart from a container's grace period.
@@ -220,14 +219,7 @@ func hasOldShim(dir string) bool {
 	if jsonfile.Read(filepath.Join(dir, "container.json"), &record) != nil || !record.Running {
 		return false
 	}
-	if !record.SharedLocks { // 0.3 or earlier
-		return true
-	}
-
-	// Up to 0.5, a sandbox was a process of its own. Without namespaces (Plain) it still is.
-	spec, err := shim.ReadSpec(dir)
-	runsSandbox := err == nil && len(spec.Args) > 0 && spec.Args[0] == "sandbox"
-	return runsSandbox && spec.Sandbox == "" && spec.Plain == nil
+	return !record.SharedLocks // 0.3 or earlier
 }
 
 func (g group) names() string {

@@ -24,7 +24,6 @@ import (
 const (
 	onDocker  = "docker"
 	onBuiltin = "builtin"
-	onPlain   = "builtin without namespaces"
 )
 
 // fakeNode is a data directory, and an engine with running containers. Their IDs are their names.
@@ -76,7 +75,7 @@ func (n *fakeNode) inspect(w http.ResponseWriter, r *http.Request) {
 }
 
 // run adds a container as version 0.minor starts it.
-func (n *fakeNode) run(minor int, name, network string, labels map[string]string, shimSpec string) {
+func (n *fakeNode) run(minor int, name, network string, labels map[string]string) {
 	c := container.Summary{ID: name, Names: []string{"/" + name}, Labels: labels}
 	c.HostConfig.NetworkMode = network
 	n.running = append(n.running, c)
@@ -84,20 +83,13 @@ func (n *fakeNode) run(minor int, name, network string, labels map[string]string
 	if n.kind != onDocker {
 		writeTree(n.t, filepath.Join(n.dir, "engine", "c", name), map[string]string{
 			"container.json": fmt.Sprintf(`{"running":true,"shared_locks":%t}`, minor >= 4),
-			"shim.json":      shimSpec,
 		})
 	}
 }
 
 // sandbox adds the sandbox of a task, with the name box-TASK.
 func (n *fakeNode) sandbox(minor int, task, network string) {
-	shimSpec := `{"args":["sandbox","/dir"]}`
-	if n.kind == onPlain {
-		shimSpec = `{"args":["sandbox","--pairs","/dir"],"plain":{}}`
-	} else if minor >= 6 {
-		shimSpec = `{"args":["sandbox","/dir"],"sandbox":"/dir"}`
-	}
-	n.run(minor, "box-"+task, network, map[string]string{state.LabelTask: task, state.LabelSandbox: task}, shimSpec)
+	n.run(minor, "box-"+task, network, map[string]string{state.LabelTask: task, state.LabelSandbox: task})
 
 	spec := `{}`
 	if minor >= 5 {
@@ -113,19 +105,18 @@ func (n *fakeNode) task(minor int, service, network string) {
 	if minor >= 5 {
 		labels[tasklog.Label] = "{}"
 	}
-	n.run(minor, service, network, labels, "{}")
+	n.run(minor, service, network, labels)
 }
 
 func TestWhichTasksAreOld(t *testing.T) {
-	old := map[string]string{onDocker: "v2, v3, v4", onBuiltin: "v2, v3, v4, v5", onPlain: "v2, v3, v4"}
-	for kind, want := range old {
+	for _, kind := range []string{onDocker, onBuiltin} {
 		n := newFakeNode(t, kind)
 		for minor := 6; minor >= 2; minor-- {
 			n.task(minor, fmt.Sprint("v", minor), fmt.Sprint("container:box-v", minor))
 		}
 
 		err := CheckContainers(t.Context(), n.dir, n.engine)
-		want = "an old version started the tasks of " + want +
+		const want = "an old version started the tasks of v2, v3, v4" +
 			": replace them with `meshswarm service update --force SERVICE`"
 		if err == nil || err.Error() != want || n.calls != nil {
 			t.Errorf("%s: error %v and changes %q, want only the error %q", kind, err, n.calls, want)
@@ -134,14 +125,14 @@ func TestWhichTasksAreOld(t *testing.T) {
 }
 
 func TestNothingOf06IsOld(t *testing.T) {
-	for _, kind := range []string{onDocker, onBuiltin, onPlain} {
+	for _, kind := range []string{onDocker, onBuiltin} {
 		n := newFakeNode(t, kind)
 		n.task(6, "web", "container:box-web")
 		n.sandbox(6, "attached", "none")
-		n.run(6, "mine", "container:box-attached", map[string]string{state.LabelTask: "attached"}, "{}")
-		n.run(6, "copier", "none", map[string]string{state.LabelTask: "web"}, `{"args":["copier","/dir"]}`)
-		n.run(6, "committed", "none", map[string]string{state.LabelTask: "web", labelTaskName: "web"}, "{}")
-		n.run(6, "starting", "none", nil, "")
+		n.run(6, "mine", "container:box-attached", map[string]string{state.LabelTask: "attached"})
+		n.run(6, "copier", "none", map[string]string{state.LabelTask: "web"})
+		n.run(6, "committed", "none", map[string]string{state.LabelTask: "web", labelTaskName: "web"})
+		n.run(6, "starting", "none", nil)
 
 		if err := CheckContainers(t.Context(), n.dir, n.engine); err != nil {
 			t.Errorf("%s: %v", kind, err)
@@ -184,29 +175,29 @@ func TestStopOldContainers(t *testing.T) {
 		want  []string
 	}{
 		"task": {
-			func(n *fakeNode) { n.task(5, "web", "container:box-web") },
+			func(n *fakeNode) { n.task(4, "web", "container:box-web") },
 			"tasks of web:", []string{"stop web", "stop box-web"},
 		},
 		"task in the host's network": {
-			func(n *fakeNode) { n.task(5, "web", "host") },
+			func(n *fakeNode) { n.task(4, "web", "host") },
 			"tasks of web:", []string{"stop web", "stop box-web"},
 		},
 		"attached container, which the node restarts": {
 			func(n *fakeNode) {
-				n.sandbox(5, "a", "none")
-				n.run(5, "mine", "container:box-a", nil, "{}")
+				n.sandbox(4, "a", "none")
+				n.run(4, "mine", "container:box-a", nil)
 			},
 			"containers mine:", []string{"stop mine", "stop box-a"},
 		},
 		"connected container": {
 			func(n *fakeNode) {
-				n.run(5, "mine", "none", nil, "{}")
-				n.sandbox(5, "a", "container:mine")
+				n.run(4, "mine", "none", nil)
+				n.sandbox(4, "a", "container:mine")
 			},
 			"containers mine:", []string{"stop mine", "stop box-a", "start mine"},
 		},
 		"container without a restart policy": {
-			func(n *fakeNode) { n.run(3, "once", "none", nil, "{}") },
+			func(n *fakeNode) { n.run(3, "once", "none", nil) },
 			"containers once:", []string{"stop once"},
 		},
 	} {

@@ -235,6 +235,9 @@ func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swa
 // noLeaderFinding describes a manager without a leader. ifMissing is the text unless enough managers run.
 func noLeaderFinding(ctx context.Context, node *client.Client, check, ifMissing string) []finding {
 	managers, _ := ownapi.New(node).Managers(ctx) // without an answer, ifMissing has to do
+	if text := health.OldManagers(managers); text != "" {
+		return oneFinding(check, stateBroken, health.OldManagersRemedy, "the swarm %s", text)
+	}
 	if health.MajorityRuns(managers) {
 		return oneFinding(check, stateBroken, health.ElectionRemedy, "enough managers run, but no leader answers")
 	}

@@ -233,7 +233,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 func (s *swarmStatus) explainNoLeader(ctx context.Context, node *client.Client, ifMissing error) error {
 	managers, _ := ownapi.New(node).Managers(ctx) // without an answer, ifMissing has to do
 	s.Problems = append(s.Problems, health.Leaderless(managers)...)
-	if health.MajorityRuns(managers) {
+	if health.MajorityRuns(managers) || health.OldManagers(managers) != "" { // no manager is lost
 		return errors.New("this manager cannot report on the swarm until an election succeeds")
 	}
 	return ifMissing

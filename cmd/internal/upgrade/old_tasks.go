@@ -16,7 +16,8 @@ import (
 )
 
 // A node refuses a live upgrade while it runs containers that an old version started (agent/internal/migrate). The plan
-// names those that the API shows to be old: the tasks of 0.4 and earlier. Only the node can recognize the others.
+// names those that the API shows to be old: the tasks of 0.4 and earlier. Only the node sees containers started by
+// hand.
 
 // Labels of a task's container.
 const (

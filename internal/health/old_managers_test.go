@@ -1,0 +1,21 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+func TestLeaderlessNamesOldManagers(t *testing.T) {
+	managers := []ownapi.ManagerProbe{{ID: "a", Answers: true}, {ID: "b"}, {ID: "c", Hostname: "node3"}}
+	if found := Leaderless(managers); len(found) != 1 {
+		t.Errorf("with managers that are down: %+v, want only the missing leader", found)
+	}
+
+	managers[2].IsOld = true
+	found := Leaderless(managers)
+	if len(found) != 2 || found[1].Severity != Error || !strings.Contains(found[1].Text, "(node3)") {
+		t.Errorf("with an old manager: %+v, want an error that names node3", found)
+	}
+}

@@ -1,0 +1,24 @@
+package state
+
+import (
+	"regexp"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// socketPath matches sockets, and the default directories of nodes' sockets, which have no data.
+var socketPath = regexp.MustCompile(`\.sock$|^(/var)?/run(/user/\d+)?/meshswarm/?$`)
+
+// WritableMounts returns the volumes and bind mounts through which tasks can write files that other tasks may see.
+func WritableMounts(spec *swarm.TaskSpec) (out []mount.Mount) {
+	if spec.ContainerSpec == nil {
+		return nil
+	}
+	for _, m := range spec.ContainerSpec.Mounts {
+		if outlivesTask(m) && !(m.Type == mount.TypeBind && socketPath.MatchString(m.Source)) {
+			out = append(out, m)
+		}
+	}
+	return out
+}
