@@ -83,6 +83,7 @@ func (d *daemon) member() (api.Member, bool) {
 	}
 	return api.Member{
 		Forward:       m.managers,
+		IsOldManager:  m.client.IsOldManager,
 		Authority:     m.authority,
 		Attacher:      m.containers,
 		Dialer:        m.nodes,

@@ -43,27 +43,14 @@ func (s *Server) probeManagers(ctx context.Context, w http.ResponseWriter, _ *ht
 			probes[i] = self
 			continue
 		}
+		if member.IsOldManager != nil && member.IsOldManager(m.Addr) {
+			probes[i] = ownapi.ManagerProbe{ID: m.ID, OldAt: m.Addr}
+			continue
+		}
 		asking.Go(func() { probes[i] = probeManager(ctx, member.Forward, m) })
 	}
 	asking.Wait()
-
-	s.nameOldManagers(probes)
 	return httputils.WriteJSON(w, http.StatusOK, probes)
-}
-
-// nameOldManagers takes the names of old managers from the store, because they do not describe themselves.
-func (s *Server) nameOldManagers(probes []ownapi.ManagerProbe) {
-	cluster, hasStore := s.cfg.Node.Cluster()
-	if !hasStore {
-		return
-	}
-
-	view := cluster.Store().View()
-	for i, probe := range probes {
-		if n := view.Node(probe.ID); probe.IsOld && n != nil {
-			probes[i].Hostname = n.Description.Hostname
-		}
-	}
 }
 
 func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) ownapi.ManagerProbe {
@@ -81,10 +68,6 @@ func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) ow
 		return silent
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound { // all supported releases have the route
-		return ownapi.ManagerProbe{ID: m.ID, IsOld: true}
-	}
-
 	var probe ownapi.ManagerProbe
 	err = json.NewDecoder(io.LimitReader(resp.Body, maxManagerProbe)).Decode(&probe)
 	if err != nil || probe.ID != m.ID { // another manager may have its address now

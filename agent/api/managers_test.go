@@ -1,35 +1,39 @@
 package api
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"testing"
+	"time"
 
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-func TestProbeManager(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		status int
-		body   string
-		want   ownapi.ManagerProbe
-	}{
-		{"it answers", http.StatusOK, `{"ID":"m2","Answers":true}`, ownapi.ManagerProbe{ID: "m2", Answers: true}},
-		{"another one answers", http.StatusOK, `{"ID":"m3","Answers":true}`, ownapi.ManagerProbe{ID: "m2"}},
-		{"it is starting", http.StatusServiceUnavailable, `{}`, ownapi.ManagerProbe{ID: "m2"}},
-		{"it is old", http.StatusNotFound, `{"message":"page not found"}`, ownapi.ManagerProbe{ID: "m2", IsOld: true}},
-	} {
-		manager := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(c.status)
-			_, _ = w.Write([]byte(c.body))
-		}))
-		member := state.Member{ID: "m2", Addr: manager.Listener.Addr().String()}
+// raftOf is a raft group with these members.
+type raftOf []state.Member
 
-		if got := probeManager(t.Context(), manager.Client().Transport, member); got != c.want {
-			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
-		}
-		manager.Close()
+func (r raftOf) Members() []state.Member    { return r }
+func (raftOf) Timing() (time.Duration, int) { return 0, 0 }
+
+// An old manager that has just started refuses the probe, so only its raft stream shows that it runs.
+func TestOldManagersAreNamed(t *testing.T) {
+	const oldAddr = "192.0.2.2:2377"
+	group := raftOf{{ID: "old", Addr: oldAddr, Voter: true}, {ID: "down", Addr: "192.0.2.3:2377", Voter: true}}
+	node := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: "self", Raft: group}}
+	member := Member{
+		Forward:      &toServer{url: "http://127.0.0.1:1"},
+		IsOldManager: func(addr string) bool { return addr == oldAddr },
+	}
+	_, c := start(t, Config{Node: node, Member: memberWith(member)})
+
+	got, err := ownapi.New(c).Managers(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff([]ownapi.ManagerProbe{{ID: "old", OldAt: oldAddr}, {ID: "down"}}, got); diff != "" {
+		t.Errorf("the managers (-want +got):\n%s", diff)
 	}
 }

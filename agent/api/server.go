@@ -97,10 +97,12 @@ type Config struct {
 // fields are nil while the node is in no swarm.
 type Member struct {
 	// Forward sends a request to another manager: https://<control address>/v1/api/… with this node's certificate.
-	Forward   http.RoundTripper
-	Authority control.Authority
-	Attacher  Attacher
-	Dialer    Dialer
+	Forward http.RoundTripper
+	// IsOldManager reports whether the manager at a control address is too old to vote together with this one.
+	IsOldManager func(addr string) bool
+	Authority    control.Authority
+	Attacher     Attacher
+	Dialer       Dialer
 	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange).
 	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
 	// ProvideImage makes a tag in the node's engine mean what it means in the swarm (image.Exchange).

@@ -51,6 +51,7 @@ type Client struct {
 	cfg         ClientConfig
 	shortFrames *rate.Limiter
 	wrongPeers  wrongPeers
+	oldManagers sync.Map // the addresses for IsOldManager
 
 	mu        sync.Mutex
 	identity  *secrets.Identity // of transport

@@ -84,5 +84,12 @@ func TestOldManagerIsNamed(t *testing.T) {
 	if _, err := stream.Dial("m2", addr, time.Minute); !errors.Is(err, ErrOldManager) {
 		t.Errorf("dial an old manager: %v", err)
 	}
+	if !client.IsOldManager(addr) {
+		t.Error("the client does not remember the old manager")
+	}
+
 	serving.Wait()
+	if _, err := stream.Dial("m2", addr, time.Minute); err == nil || client.IsOldManager(addr) {
+		t.Errorf("after it has stopped: %v, and it is old: %t", err, client.IsOldManager(addr))
+	}
 }

@@ -17,6 +17,7 @@ import (
 type RaftStream struct {
 	*chanListener
 	client *Client
+	log    *LogLimiter
 }
 
 // Dial opens a raft stream to the manager id (empty: any) at addr (host:port of its control port), and verifies the
@@ -26,6 +27,12 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 	defer cancel()
 
 	c, err := s.client.dial(ctx, addr, ProtoRaft)
+	if errors.Is(err, ErrOldManager) {
+		s.client.oldManagers.Store(addr, true)
+		s.log.Warn(addr, "a manager cannot vote together with this one", "addr", addr, "err", ErrOldManager)
+	} else {
+		s.client.oldManagers.Delete(addr)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -44,6 +51,12 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 
 // ErrOldManager: the other manager does not offer ProtoRaft. So old and new managers never form a majority together.
 var ErrOldManager = errors.New("the versions differ: that manager runs a meshswarm from before " + state.OldestRelease)
+
+// IsOldManager reports whether the last raft stream to an address has failed with ErrOldManager.
+func (c *Client) IsOldManager(addr string) bool {
+	_, isOld := c.oldManagers.Load(addr)
+	return isOld
+}
 
 // trustedConn is a connection from another node that does not carry HTTP: a raft stream, or a connection to the relay.
 // It is closed when this node no longer trusts the CA of the peer's certificate. The peer then reconnects.
@@ -102,7 +115,7 @@ func (r *raftSwitch) close() { r.set(nil) }
 func (s *Server) RaftStream(addr string, client *Client) *RaftStream {
 	l := newChanListener(textAddr(addr))
 	s.raft.set(l)
-	return &RaftStream{chanListener: l, client: client}
+	return &RaftStream{chanListener: l, client: client, log: s.logLimiter}
 }
 
 // textAddr is a TCP address as text.

@@ -85,17 +85,17 @@ const OldManagersRemedy = "run `meshswarm down` there, and start them with this 
 
 // OldManagers describes the managers that are too old to vote, or returns "" if there are none.
 func OldManagers(managers []ownapi.ManagerProbe) string {
-	var names []string
+	var addrs []string
 	for _, m := range managers {
-		if m.IsOld {
-			names = append(names, OneLine(cmp.Or(m.Hostname, m.ID)))
+		if m.OldAt != "" {
+			addrs = append(addrs, OneLine(m.OldAt))
 		}
 	}
-	if len(names) == 0 {
+	if len(addrs) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("has managers whose versions differ: those from before meshswarm %s (%s) cannot vote "+
-		"together with this one", state.OldestRelease, strings.Join(names, ", "))
+		"together with this one", state.OldestRelease, strings.Join(addrs, ", "))
 }
 
 // Leaderless returns NoLeader with its cause, followed by the managers' own problems. managers is empty if they could

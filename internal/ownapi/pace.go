@@ -16,9 +16,9 @@ type Pace struct {
 type ManagerProbe struct {
 	ID      string `json:"ID"`
 	Answers bool   `json:"Answers"`
-	// IsOld is set for a manager that runs, but is too old to vote together with this one. Answers is false then.
-	IsOld bool `json:"IsOld,omitempty"`
-	// Pace is absent if it does not answer, and so is Hostname, unless it is old.
+	// OldAt is the address of a manager that runs, but is too old to vote together with this one. It does not answer.
+	OldAt string `json:"OldAt,omitempty"`
+	// Hostname and Pace are absent if it does not answer.
 	Hostname string `json:"Hostname,omitempty"`
 	Pace     Pace   `json:"Pace,omitzero"`
 }

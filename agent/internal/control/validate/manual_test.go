@@ -67,8 +67,8 @@ func TestLabelsAreDocumented(t *testing.T) {
 			t.Errorf("the page has the default %s for %s, and the code %s", rows[name].byDefault, name, want)
 		}
 	}
-	pause := "`" + state.PauseAuto + "`; `" + policy.Pause.String() + "`"
-	if got := rows[state.LabelVolumePause].byDefault; !strings.HasPrefix(got, pause) {
+	pause := "`" + state.PauseAuto + "`"
+	if got := rows[state.LabelVolumePause].byDefault; got != pause || !policy.AutoPause {
 		t.Errorf("the page has the default %s for the pause, and the code %s", got, pause)
 	}
 }
