@@ -95,25 +95,30 @@ func replayAll(t *testing.T, dir string) (found []compattest.Difference) {
 
 type replayKey struct{}
 
-// upgradeNode lets a script's node answer what it has learned in today's version of the script: new routes and fields.
+// upgradeNode lets a script's node answer what it has learned in today's version of the script: new routes, new fields,
+// and new lines at the start of a stream. It gets no new log, which a command with --follow would request forever.
 func upgradeNode(script, today *txtar.Archive) {
 	for _, answer := range today.Files {
 		i := slices.IndexFunc(script.Files, func(f txtar.File) bool { return f.Name == answer.Name })
 		switch {
 		case !strings.HasPrefix(answer.Name, "api/"):
+		case i < 0 && strings.HasSuffix(answer.Name, "/logs.json"):
 		case i < 0:
 			script.Files = append(script.Files, answer)
 		case compattest.Keeps(string(script.Files[i].Data), string(answer.Data)):
+			script.Files[i] = answer
+		case bytes.HasSuffix(answer.Data, append([]byte("\n"), script.Files[i].Data...)):
 			script.Files[i] = answer
 		}
 	}
 }
 
 func TestUpgradeNode(t *testing.T) {
-	script := txtar.Parse([]byte("-- api/a --\n{}\n-- api/b --\n[1]\n-- want --\n{}\n"))
-	upgradeNode(script, txtar.Parse([]byte(
-		"-- api/a --\n{\"A\":1}\n-- api/b --\n[2]\n-- want --\n{\"A\":1}\n-- api/c --\n")))
-	want := "-- api/a --\n{\"A\":1}\n-- api/b --\n[1]\n-- want --\n{}\n-- api/c --\n"
+	script := txtar.Parse([]byte("-- api/a --\n{}\n-- api/b --\n[1]\n-- api/s --\nend\n-- want --\n{}\n"))
+	upgradeNode(script, txtar.Parse([]byte("-- api/a --\n{\"A\":1}\n-- api/b --\n[2]\n-- api/s --\ntime\nend\n"+
+		"-- want --\n{\"A\":1}\n-- api/c --\n-- api/logs.json --\n")))
+
+	want := "-- api/a --\n{\"A\":1}\n-- api/b --\n[1]\n-- api/s --\ntime\nend\n-- want --\n{}\n-- api/c --\n"
 	if diff := cmp.Diff(want, string(txtar.Format(script))); diff != "" {
 		t.Error(diff)
 	}

@@ -6,79 +6,101 @@ import (
 	"strings"
 )
 
-// entry is an accepted difference.
+// entry accepts the differences that one change has caused.
 type entry struct {
-	line string
+	lines []string
 	// gain says what users gain, and step quotes the changelog.
 	gain, step string
 }
 
-// Judge returns a complaint for each difference that a list does not accept, and for each faulty entry of the list. An
-// entry is the line of a difference, followed by what users gain from it, and by words from the upgrade steps of the
+// Judge returns a complaint for each difference that a list does not accept, and for each fault in the list. An entry
+// has the lines of one or more differences, followed by what users gain, and by words from the upgrade steps of the
 // changelog's newest version:
 //
 //	meshswarm ps => column PORTS
 //	  gain: The table fits into 80 columns.
 //	  step: **`ps` no longer shows ports.**
 //
-// Further indented lines continue the text above them. Lines that begin with # are comments.
+// Further indented lines continue the text above them. An empty line ends an entry. Lines that begin with # are
+// comments.
 func Judge(found []Difference, list, changelog string) (complaints []string) {
 	entries := parse(list)
 
 	used := map[string]bool{}
 	for _, d := range found {
 		used[d.String()] = true
-		if !slices.ContainsFunc(entries, func(e entry) bool { return e.line == d.String() }) {
+		if !slices.ContainsFunc(entries, func(e *entry) bool { return slices.Contains(e.lines, d.String()) }) {
 			complaints = append(complaints, fmt.Sprintf("this change breaks scripts:\n%s\n%s", d, d.Detail))
 		}
 	}
 
 	steps := upgradeSteps(changelog)
 	for _, e := range entries {
-		switch {
-		case !used[e.line]:
-			complaints = append(complaints, "this entry excuses nothing, so remove it: "+e.line)
-		case e.gain == "":
-			complaints = append(complaints, `this entry needs a line "gain: WHAT USERS GAIN": `+e.line)
-		case e.step == "":
-			complaints = append(complaints, `this entry needs a line "step: WORDS OF THE CHANGELOG": `+e.line)
-		case !strings.Contains(steps, e.step):
-			complaints = append(complaints,
-				fmt.Sprintf("the newest version in CHANGELOG.md lacks %q under %q: %s", e.step, stepsHeading, e.line))
+		if lack := e.lacks(steps); lack != "" {
+			complaints = append(complaints, fmt.Sprintf("this entry needs %s: %s", lack, e.lines[0]))
+		}
+		for _, line := range e.lines {
+			if !used[line] {
+				complaints = append(complaints, "this line excuses nothing, so remove it: "+line)
+			}
 		}
 	}
 	return complaints
 }
 
-func parse(list string) (entries []entry) {
-	var continued *string // the text of the last entry that an indented line adds to
+// lacks names what is missing in the entry, or in the upgrade steps.
+func (e *entry) lacks(steps string) string {
+	switch {
+	case e.gain == "":
+		return `a line "gain: WHAT USERS GAIN"`
+	case e.step == "":
+		return `a line "step: WORDS OF THE CHANGELOG"`
+	case !strings.Contains(steps, e.step):
+		return fmt.Sprintf("the words %q in CHANGELOG.md, under the newest version's %q", e.step, stepsHeading)
+	}
+	return ""
+}
+
+func parse(list string) (entries []*entry) {
+	var (
+		current   *entry
+		continued *string // the text of current that an indented line adds to
+	)
 	for line := range strings.Lines(list) {
 		text := strings.TrimSpace(line)
-		if text == "" || text[0] == '#' {
-			continue
-		}
-
-		isIndented := text[0] != line[0]
-		if !isIndented || len(entries) == 0 {
-			entries = append(entries, entry{line: text})
+		switch {
+		case text == "":
+			current = nil
+		case text[0] == '#':
+		case text[0] != line[0] && current != nil:
+			continued = current.explain(text, continued)
+		case current != nil && continued == nil:
+			current.lines = append(current.lines, text)
+		default:
+			current = &entry{lines: []string{text}}
 			continued = nil
-			continue
-		}
-
-		last := &entries[len(entries)-1]
-		switch key, rest, _ := strings.Cut(text, ":"); key {
-		case "gain":
-			continued = &last.gain
-			text = rest
-		case "step":
-			continued = &last.step
-			text = rest
-		}
-		if continued != nil {
-			*continued = oneLine(*continued + " " + text)
+			entries = append(entries, current)
 		}
 	}
 	return entries
+}
+
+// explain adds an indented line to the gain or the step if it names one, and otherwise to the text that it continues.
+// It returns the text that it has added to, or nil.
+func (e *entry) explain(line string, continued *string) *string {
+	switch key, rest, _ := strings.Cut(line, ":"); key {
+	case "gain":
+		continued = &e.gain
+		line = rest
+	case "step":
+		continued = &e.step
+		line = rest
+	}
+
+	if continued != nil {
+		*continued = oneLine(*continued + " " + line)
+	}
+	return continued
 }
 
 const stepsHeading = "Before you upgrade"

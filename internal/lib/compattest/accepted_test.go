@@ -40,16 +40,18 @@ func TestJudge(t *testing.T) {
 	}{
 		{"accepted", "# a comment\n\n" + line + gain + step, nil},
 		{"continued lines", line + "  gain:\n    It fits.\n  step: Read the\n    IDs with --quiet.\n", nil},
+		{"shared reasons", "ps => column ID\n" + line + gain + step, []string{"excuses nothing, so remove it: ps"}},
+		{"reasons after an empty line", line + "\n" + line + gain + step, []string{`"gain: `}},
 		{"no entry", "", []string{"breaks scripts"}},
 		{"another difference", "ls => column\n" + gain + step, []string{"breaks scripts", "excuses nothing"}},
 		{"another command", "ps => column ID\n" + gain + step, []string{"breaks scripts", "excuses nothing"}},
 		{"no gain", line + "  It fits.\n" + step, []string{`"gain: `}},
 		{"empty gain", line + "  gain:\n  # a comment\n" + step, []string{`"gain: `}},
 		{"no step", line + gain, []string{`"step: `}},
-		{"another entry's step", line + gain + "ps => column ID\n" + step, []string{`"step: `, "excuses nothing"}},
-		{"unknown step", line + gain + step + "    Or with --format.\n", []string{"CHANGELOG.md lacks"}},
-		{"a feature as the step", line + gain + "  step: Tables are narrower.\n", []string{"CHANGELOG.md lacks"}},
-		{"an earlier version's step", line + gain + "  step: Make a backup.\n", []string{"CHANGELOG.md lacks"}},
+		{"another entry's step", line + gain + line + gain + step, []string{`"step: `}},
+		{"unknown step", line + gain + step + "    Or with --format.\n", []string{"in CHANGELOG.md"}},
+		{"a feature as the step", line + gain + "  step: Tables are narrower.\n", []string{"in CHANGELOG.md"}},
+		{"an earlier version's step", line + gain + "  step: Make a backup.\n", []string{"in CHANGELOG.md"}},
 	} {
 		if got := Judge(found, c.list, changelog); !slices.EqualFunc(got, c.want, strings.Contains) {
 			t.Errorf("%s: Judge with %q complains %q, want %q", c.name, c.list, got, c.want)
