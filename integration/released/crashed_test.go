@@ -207,7 +207,7 @@ func machineAddr(t *testing.T) string {
 			return subnet.IP.String()
 		}
 	}
-	t.Skipf("the machine has only the addresses %v: %v", addrs, err)
+	skiptest.Lacks(t, "an IPv4 address besides %v: %v", addrs, err)
 	return ""
 }
 

@@ -71,12 +71,18 @@ func TestReleasedDeployer(t *testing.T) {
 		t.Run("history", d.testHistory)
 		t.Run("sent files", func(t *testing.T) { d.awaitEdition(t, "second") })
 		t.Run("kept volumes", d.testKeptVolumes)
-		t.Run("unchanged deploy", d.testUnchangedDeploy)
+		hasOldPaths := strings.Contains(t.Name(), "/3a576ced/") // 0.4 sent them in another form
+		if !hasOldPaths {
+			t.Run("unchanged deploy", d.testUnchangedDeploy)
+		}
 		t.Run("rollback", d.testRollback)
 		t.Run("restore in place", d.testRestoreInPlace)
 		t.Run("wildcard", d.testWildcard)
 		t.Run("DNS credential", d.testCredential)
 		t.Run("new backup", func(t *testing.T) { d.awaitNewBackup(t, backups) })
+		if hasOldPaths {
+			t.Run("old project paths", d.testOldPaths)
+		}
 	})
 }
 
@@ -136,6 +142,21 @@ func (d *deployer) testKeptVolumes(t *testing.T) {
 func (d *deployer) testUnchangedDeploy(t *testing.T) {
 	d.deployUnchanged(t, d.external.Path("project/compose.yaml"), "wiki", "--resolve-image", "never")
 	d.testHistory(t)
+}
+
+// testOldPaths: a deploy stops and changes nothing, until it adopts today's defaults. The volumes then stay.
+func (d *deployer) testOldPaths(t *testing.T) {
+	deploy := []string{"--host", d.host, "deploy", "wiki", "--wait", "--wait-timeout", "2m", "--resolve-image", "never",
+		"--compose-file", d.external.Path("project/compose.yaml")}
+	if out, err := lab.Command(d.program, nil, deploy...); err == nil || !strings.Contains(out, "--adopt-defaults") {
+		t.Fatalf("the deploy ends with %v, want a refusal that names --adopt-defaults:\n%s", err, out)
+	}
+	d.awaitEdition(t, "first")
+
+	d.do(t, append(deploy, "--adopt-defaults")...)
+	d.awaitEdition(t, "second")
+	d.await(t, "in an unnamed volume", "exec", "wiki_app", "/small", "cat", "/cache/note")
+	d.await(t, "earlier", "exec", "wiki_db", "/small", "cat", "/store/note")
 }
 
 // deployUnchanged deploys a project, which must keep its tasks.
