@@ -30,6 +30,7 @@ type upgradeSwarm struct {
 	failing  string // the node that keeps its program
 	breaks   string // the node that can start no container with another program
 	noLeader bool
+	level    int
 	changes  []string // NODE:SUM
 }
 
@@ -37,6 +38,7 @@ var noStart = swarm.NodeStatus{State: swarm.NodeStateDisconnected, Message: stat
 
 func newUpgradeSwarm() *upgradeSwarm {
 	s := &upgradeSwarm{nodes: map[string]*swarm.Node{}, programs: map[string]*ownapi.Program{}}
+	s.level = state.Level
 	for _, name := range []string{"a-leader", "w10", "w2", "z-manager"} {
 		n := &swarm.Node{ID: name, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
 		n.Description.Hostname = name
@@ -61,6 +63,8 @@ func (s *upgradeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer = system.Info{Swarm: swarm.Info{NodeID: "a-leader", ControlAvailable: true}}
 	case s.noLeader && path[0] != "meshswarm":
 		w.WriteHeader(http.StatusServiceUnavailable)
+	case r.URL.Path == ownapi.PathIndex:
+		w.Header().Set(ownapi.LevelHeader, fmt.Sprint(s.level))
 	case len(path) == 2:
 		var all []*swarm.Node
 		for _, n := range s.nodes {
@@ -167,9 +171,16 @@ func TestUpgradeCommand(t *testing.T) {
 			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.programs["w2"].Arch = "other" },
 			says: "no binary for its architecture, other", fails: true,
 		},
-		"version 0.1": {
-			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.nodes["w2"].Description = swarm.NodeDescription{} },
-			says: "w2: its binary is too old", fails: true,
+		"an old swarm": {
+			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.level = state.Oldest - 1 },
+			says: state.ErrOldSwarm.Error() + ". No node was changed", fails: true,
+		},
+		"a node that was down when the level rose": {
+			args: "--to DIR", changes: "z-manager:NEW w10:NEW a-leader:NEW",
+			prepare: func(s *upgradeSwarm) {
+				s.nodes["w2"].Status.State = swarm.NodeStateDown
+				state.SetProgram(&s.nodes["w2"].Description, state.Program{Level: state.Oldest - 1})
+			},
 		},
 		"another sum": {args: "--to DIR --sha256 00", says: "--sha256 does not name", fails: true},
 		"no program":  {args: "--to DIR/SHA256SUMS", says: "not a meshswarm binary", fails: true},
