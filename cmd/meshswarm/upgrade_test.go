@@ -175,6 +175,13 @@ func TestUpgradeCommand(t *testing.T) {
 			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.level = state.Oldest - 1 },
 			says: state.ErrOldSwarm.Error() + ". No node was changed", fails: true,
 		},
+		"an old node without a leader": {
+			args: "--to DIR self", says: state.ErrOldSwarm.Error(), fails: true,
+			prepare: func(s *upgradeSwarm) {
+				s.noLeader = true
+				s.programs["self"] = &ownapi.Program{Version: "0.4.0", Arch: runtime.GOARCH}
+			},
+		},
 		"a node that was down when the level rose": {
 			args: "--to DIR", changes: "z-manager:NEW w10:NEW a-leader:NEW",
 			prepare: func(s *upgradeSwarm) {

@@ -3,9 +3,11 @@ package state
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/versions"
 )
 
 // Level is the newest level that this program supports. Levels number the changes to stored data, and to messages for
@@ -25,6 +27,19 @@ const (
 	Oldest        = 6
 	OldestRelease = "0.6"
 )
+
+// releaseOf matches a numbered version. Group 1 is its release: 0.6 for both 0.6.1 and 0.6.0-dev.
+var releaseOf = regexp.MustCompile(`^v?([0-9]{1,4}\.[0-9]{1,4})(?:[-+. ]|$)`)
+
+// OldRelease returns the release of a version, such as "0.5", if that is older than OldestRelease. It returns "" for
+// all other versions, including those without a number.
+func OldRelease(version string) string {
+	m := releaseOf.FindStringSubmatch(version)
+	if m == nil || !versions.LessThan(m[1], OldestRelease) {
+		return ""
+	}
+	return m[1]
+}
 
 // firstPackedLevel is the first level whose entries and snapshots have ranges of ports.
 const firstPackedLevel = 6

@@ -59,6 +59,12 @@ func versions(nodes []swarm.Node) []ownapi.Finding {
 		}
 	}
 	switch {
+	case newest < state.Oldest && state.OldRelease(target) != "":
+		return finding(check, ownapi.FindingLimited,
+			"upgrade all nodes to "+state.OldestRelease+" with their own command, or stop them all and start them "+
+				"with this version",
+			"all nodes are older than %s, so this command can neither deploy to them nor upgrade them",
+			state.OldestRelease)
 	case len(behind) > 0:
 		slices.Sort(behind)
 		return finding(check, ownapi.FindingLimited,

@@ -17,8 +17,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// postgresTag matches the major version in the name of the official image.
-var postgresTag = regexp.MustCompile(`(?:^|/)postgres:(\d+)`)
+// postgresTag matches the major version in the name of the official image, also in a mirror. The tags of other images
+// need not be PostgreSQL's versions.
+var postgresTag = regexp.MustCompile(`(?:^|^docker\.io/|(?:^|/)library/)postgres:(\d+)`)
 
 // warnOfNoWAL warns of each replicated or backed-up PostgreSQL whose WAL is not sent, or will not be.
 func (plan *stackPlan) warnOfNoWAL(ctx context.Context) error {

@@ -35,6 +35,8 @@ func TestWhyNoWAL(t *testing.T) {
 		"dumps":           {service("own", dumps, data), "", "volume dumps"},
 		"with the label":  {asked, "", ""},
 		"through sockets": {service("postgres", data, socket), "", "volume uploads"},
+		"a mirror":        {service("mirror.test/library/postgres:11", data), "", "12 to 19"},
+		"another tag":     {service("shop/postgres:1", data), "", ""},
 		"too new":         {service("postgres:20.1", data), "", "12 to 19"},
 		"minimal":         {minimal, "", "wal_level"},
 		"as reported":     {asked, "it is a standby", "standby"},

@@ -28,6 +28,8 @@ import (
 // selfNode is the node whose socket a command uses.
 const selfNode = "self"
 
+var errOldSwarm = fmt.Errorf("%w. No node was changed", state.ErrOldSwarm)
+
 // The roles of nodes, in the order of an upgrade.
 var upgradeOrder = []string{"manager", "worker", "leader"}
 
@@ -36,6 +38,8 @@ type upgradeStep struct {
 	id, name, role string
 	from           ownapi.Program
 	down           bool
+	// isLoneMember is set for a member that is upgraded through its own socket, without a leader to ask.
+	isLoneMember bool
 	// noStart is set if the node cannot start containers, and drained if it is not meant to. In both cases it counts as
 	// healthy after the upgrade without starting any.
 	noStart, drained bool
@@ -78,6 +82,9 @@ func (u upgrade) plan(
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(steps, (*upgradeStep).isOldMember) {
+		return nil, errOldSwarm
+	}
 
 	u.findOldTasks(ctx, steps)
 	return steps, ctx.Err()
@@ -89,7 +96,7 @@ func (u upgrade) findNodes(ctx context.Context, names []string) (steps []*upgrad
 	if err != nil {
 		return nil, err
 	}
-	alone := []*upgradeStep{{id: selfNode, name: "this node", role: "-"}}
+	alone := []*upgradeStep{{id: selfNode, name: "this node", role: "-", isLoneMember: info.Swarm.NodeID != ""}}
 	onlySelf := slices.Equal(names, []string{selfNode})
 	if !info.Swarm.ControlAvailable {
 		inNoSwarm := info.Swarm.NodeID == ""
@@ -123,7 +130,7 @@ func (u upgrade) findNodes(ctx context.Context, names []string) (steps []*upgrad
 
 	// Other errors are left to the nodes, whose new agents check this again.
 	if _, err := ownapi.New(u.node).Level(ctx); errors.Is(err, ownapi.ErrOldSwarm) {
-		return nil, fmt.Errorf("%w. No node was changed", state.ErrOldSwarm)
+		return nil, errOldSwarm
 	}
 
 	for _, n := range nodes {
@@ -156,6 +163,11 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 		s.skip = "it is down: upgrade it when it is back"
 	}
 	return s
+}
+
+// isOldMember reports whether such a member's version shows that its swarm is too old.
+func (s *upgradeStep) isOldMember() bool {
+	return s.isLoneMember && state.OldRelease(s.from.Version) != ""
 }
 
 // choose finds the node's next binary, and decides whether it has to be sent, or the node is skipped or blocked.
