@@ -56,7 +56,12 @@ func TestLayers(t *testing.T) {
 	for name, account := range accounts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			owner := ownerOfNull(t)
 			testImageFiles(t, newEngine(t, program, account, crun), 3, false)
+			if now := ownerOfNull(t); now != owner {
+				t.Errorf("crun has given the machine's %s to user %d", os.DevNull, now)
+			}
+
 			e := newEngine(t, program, account, engine.NativeRuntime)
 			testImageFiles(t, e, 3, false)
 			testImageFiles(t, e, 3, true)
@@ -167,6 +172,15 @@ func testImageFiles(t *testing.T, e *testEngine, count int, copied bool) {
 	if _, err := os.Stat(filepath.Join(dir, "copy")); (err == nil) != copied {
 		t.Errorf("%d layers: a copy of the image: %v", count, err)
 	}
+}
+
+func ownerOfNull(t *testing.T) uint32 {
+	t.Helper()
+	var st syscall.Stat_t
+	if err := syscall.Stat(os.DevNull, &st); err != nil {
+		t.Fatal(err)
+	}
+	return st.Uid
 }
 
 // testConversion: containers keep their files while their image is converted for another runtime.
