@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 # A program or file, and its package. A house rule checks that each package that a test asks for is here.
 needs=(
   gcc:gcc /usr/include/stdio.h:libc6-dev # the race detector
-  git:git                                # earlier releases
+  git:git                                # the last release
   dockerd:docker.io iptables:iptables podman:podman crun:crun runc:runc
   newuidmap:uidmap rootlesskit:rootlesskit slirp4netns:slirp4netns useradd:passwd  # accounts without privileges
   ip:iproute2 nft:nftables conntrack:conntrack tinyproxy:tinyproxy-bin             # networks between nodes

@@ -1,5 +1,5 @@
 # The stages of `make test-all` and `make test-long`: the race detector everywhere, and all labs, including those that
-# CI leaves out: on Docker, under accounts without privileges, and from every release.
+# CI leaves out: on Docker, and under accounts without privileges.
 # shellcheck shell=bash disable=SC2154 # scripts/test.sh has the functions and variables
 
 # `make test` has the tests that only compute, and TestManagersMove, which the race detector leaves out, too. One of
