@@ -49,8 +49,8 @@ areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
 # These only compute, in one goroutine or on a test's clock, and are very slow with the race detector. It sees
 # the same code in the other tests of their packages.
-computing='^Test(ManyNetworksStayApart|LineIsFilled|LineIsShared|Space|TooManyFolders|Scenarios|VolumeSetsProperty'
-computing+='|Years|LongBase)$'
+computing='^Test(ManyNetworksStayApart|LineIsFilled|LineIsShared|Space|TooManyDirectories|Scenarios'
+computing+='|VolumeSetsProperty|Years|LongBase)$'
 # Their tests start containers.
 engines=(./agent/engine ./agent/docker)
 # without PACKAGE… prints all other packages that have tests.
