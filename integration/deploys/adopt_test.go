@@ -30,7 +30,7 @@ volumes: {db: , spread: }
 `
 
 // TestAdoptDefaults takes over a stack from `docker stack deploy`, which has no record of its defaults. Neither an
-// unchanged deploy nor adopting today's defaults replaces a task, and the data survives when tasks are replaced later.
+// unchanged deploy nor adopting today's defaults replaces a task, and named volumes survive later replacements.
 func TestAdoptDefaults(t *testing.T) {
 	skiptest.NotInCI(t)
 	l := lab.NewOn(t, "", 2, 1)
@@ -61,7 +61,10 @@ func TestAdoptDefaults(t *testing.T) {
 		t.Errorf("status:\n%s", out)
 	}
 
-	t.Log(deploy("--adopt-defaults"))
+	// As with Docker, a task that Docker's command has deployed cannot pass on its unnamed volume.
+	if out := deploy("--adopt-defaults"); !strings.Contains(out, "meshswarm cp old_unnamed:/files") {
+		t.Errorf("adopting does not say how to save the unnamed volume:\n%s", out)
+	}
 	if out := deploy() + l.On(t, 1, "status"); strings.Contains(out, "older defaults") {
 		t.Errorf("after adopting:\n%s", out)
 	}
@@ -69,7 +72,7 @@ func TestAdoptDefaults(t *testing.T) {
 		t.Errorf("the stack has the tasks\n%safter\n%s", now, before)
 	}
 
-	for _, service := range []string{"old_db", "old_spread", "old_unnamed"} {
+	for _, service := range []string{"old_db", "old_spread"} {
 		l.On(t, 1, "service", "update", "--force", "--quiet", service)
 	}
 	for _, task := range withData {
