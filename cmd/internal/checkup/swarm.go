@@ -59,18 +59,18 @@ func versions(nodes []swarm.Node) []ownapi.Finding {
 		}
 	}
 	switch {
-	case newest < state.Oldest && state.OldRelease(target) != "":
-		return finding(check, ownapi.FindingLimited,
-			"upgrade all nodes to "+state.OldestRelease+" with their own command, or stop them all and start them "+
-				"with this version",
-			"all nodes are older than %s, so this command can neither deploy to them nor upgrade them",
-			state.OldestRelease)
 	case len(behind) > 0:
 		slices.Sort(behind)
 		return finding(check, ownapi.FindingLimited,
 			"start "+target+" there, or remove the node if it is gone for good: meshswarm node rm --force NODE",
 			"older than %s on %s: until it is upgraded, too, new features are off, or the swarm refuses it", target,
 			strings.Join(behind, ", "))
+	case newest < state.Oldest && state.OldRelease(target) != "":
+		return finding(check, ownapi.FindingLimited,
+			"upgrade all nodes to "+state.OldestRelease+" with their own command, or stop them all and start them "+
+				"with this version",
+			"all nodes are older than %s, so this command can neither deploy to them nor upgrade them",
+			state.OldestRelease)
 	case !node.SameVersion(nodes):
 		return finding(check, ownapi.FindingOK, "", "several, which work together (meshswarm node ls shows them)")
 	}
