@@ -4,12 +4,15 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
 )
 
-// hideNull gives a command of crun or runc a pipe for each standard stream that it lacks. The stream would otherwise be
+// hideNull gives a command of crun a pipe for each standard stream that it lacks. The stream would otherwise be
 // the machine's /dev/null, and crun 1.8 as root hands its streams over to the container's user. Call done once the
 // command has started.
-func (s *shim) hideNull(cmd *exec.Cmd) (done func(), err error) {
+func hideNull(cmd *exec.Cmd) (done func(), err error) {
 	var theirs []*os.File
 	done = func() {
 		for _, f := range theirs {
@@ -17,8 +20,7 @@ func (s *shim) hideNull(cmd *exec.Cmd) (done func(), err error) {
 		}
 	}
 
-	isOtherRuntime := len(s.spec.Runtime) > 0 && s.spec.Native != nil && cmd.Args[0] == s.spec.Runtime[0]
-	if !isOtherRuntime {
+	if !isCrun(cmd) || !ownsNull() {
 		return done, nil
 	}
 
@@ -48,4 +50,12 @@ func (s *shim) hideNull(cmd *exec.Cmd) (done func(), err error) {
 		theirs = append(theirs, w)
 	}
 	return done, nil
+}
+
+func isCrun(cmd *exec.Cmd) bool { return strings.HasPrefix(filepath.Base(cmd.Path), "crun") }
+
+// ownsNull reports whether this process may change the owner of /dev/null. Root of a user namespace may not.
+func ownsNull() bool {
+	var st syscall.Stat_t
+	return syscall.Stat(os.DevNull, &st) == nil && int(st.Uid) == os.Geteuid()
 }

@@ -48,7 +48,7 @@ func (s *shim) supervised(cmd *exec.Cmd, groups []uint32) *native.Config {
 // start starts a command in the container's control group. If launch is not nil, it starts a launcher with that Config
 // in place of the command.
 func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
-	started, err := s.hideNull(cmd)
+	started, err := hideNull(cmd)
 	defer started()
 	if err != nil {
 		return nil, err
