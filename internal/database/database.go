@@ -44,6 +44,14 @@ func IsDataDir(target string) bool {
 	return slices.ContainsFunc(dataDirs, func(dir string) bool { return strings.HasPrefix(target+"/", dir+"/") })
 }
 
+// KeepsFilesAt reports whether a database server in a container of the image keeps its files at a clean path. Its other
+// mounts have settings, scripts or dumps.
+func KeepsFilesAt(image, target string) bool {
+	looksLikeData := path.Base(target) == "data" || strings.HasPrefix(target, "/var/lib/") ||
+		strings.HasPrefix(target+"/", "/bitnami/")
+	return IsDataDir(target) || (IsServer(image) && looksLikeData)
+}
+
 // LoadedLine returns what a server prints when it has loaded its files, if it starts without changing any. It returns
 // "" for other images.
 func LoadedLine(image string) string {

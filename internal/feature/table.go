@@ -4,10 +4,15 @@ package feature
 const nextRelease = "0.7"
 
 // table has a row for each feature of the unreleased level. A release raises state.Oldest, and its rows are deleted
-// together with the branches that ask for them. A row that other code asks for is a variable:
-//
-//	var Shields = &Feature{level: 7, name: "a shield", Labels: []string{"meshswarm.shield"}}
-var table = []*Feature{}
+// together with the branches that ask for them. A row that other code asks for is a variable.
+var table = []*Feature{
+	InPlaceBackups,
+}
+
+// InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
+var InPlaceBackups = &Feature{
+	level: 7, name: "a backup of single mounts", Labels: []string{"meshswarm.volumes.backup."},
+}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

@@ -177,7 +177,7 @@ netstack/internal/backlog:
 netstack/internal/congestion:
 netstack/packet:
 raft: raft/state
-raft/state:
+raft/state: internal/database
 sched: internal/ownapi/allowlist internal/cron internal/oversize raft/state sched/assign sched/internal/placement
     sched/volumeset internal/enginegap
 sched/assign: raft/state internal/stackvolume

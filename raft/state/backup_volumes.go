@@ -11,9 +11,43 @@ import (
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// LabelVolumeBackup is true or false: whether the swarm's backup includes a service's volumes. Without the label, it
-// includes those of stacks.
-const LabelVolumeBackup = "meshswarm.volumes.backup"
+const (
+	// LabelVolumeBackup is true or false: whether the swarm's backup includes a service's data. See Data.Backup.
+	LabelVolumeBackup = "meshswarm.volumes.backup"
+	// LabelMountBackup is the prefix of labels that decide this for one mount, by its target:
+	// meshswarm.volumes.backup./media=false.
+	LabelMountBackup = LabelVolumeBackup + "."
+)
+
+// BackupChoice is what the swarm's backup does with a service's Data.
+type BackupChoice int
+
+// The values of a BackupChoice.
+const (
+	BackupAlways   BackupChoice = iota
+	BackupIfItFits              // into half of its node's free disk; otherwise the user has to decide
+	BackupLeftOut               // it is listed as left out
+	BackupDeclined              // the user has exempted it
+)
+
+// Backup returns what the swarm's backup does with the data of a service with these labels.
+func (d Data) Backup(labels map[string]string) BackupChoice {
+	asked := cmp.Or(labels[LabelMountBackup+d.Target], labels[LabelVolumeBackup])
+
+	switch {
+	case asked == "false":
+		return BackupDeclined
+	case d.Kind == DataShared || d.Kind == DataDropped:
+		return BackupLeftOut
+	case asked == "true":
+		return BackupAlways
+	case d.Kind == DataMachine:
+		return BackupLeftOut
+	case d.Kind == DataProject && d.Path != "":
+		return BackupIfItFits
+	}
+	return BackupAlways
+}
 
 // SwarmStore is the CopyPolicy.OffSite of a set that uses the store of Backups. No secret can have this name.
 const SwarmStore = "(swarm)"
@@ -86,9 +120,14 @@ func Spreads(s *Service, volume string) bool {
 // BackupGap is something that a recovery from the off-site stores would lack.
 type BackupGap struct {
 	Cause GapCause `json:"Cause"`
-	// Name is the name of a volume or an image, and Service names a service that uses it.
+	// Name is the name of a volume or an image, or a path, and Service names a service that uses it.
 	Name    string `json:"Name"`
 	Service string `json:"Service,omitempty"`
+	// Node is the name of the node that has the data. Target is the data's path in the service's containers, and Size
+	// its bytes, if they are known.
+	Node   string `json:"Node,omitempty"`
+	Target string `json:"Target,omitempty"`
+	Size   int64  `json:"Size,omitempty"`
 	// Pending is set for an image or files that the backups include, but do not have yet. Err is why the upload fails,
 	// and Reasons has its private parts.
 	Pending bool         `json:"Pending,omitempty"`
@@ -109,4 +148,16 @@ const (
 	GapNotYet    GapCause = "not-yet"    // the volume's node has not begun with it
 	GapImage     GapCause = "image"      // no registry has the image
 	GapFiles     GapCause = "files"      // a project's files are in an image; Name is their path in the task
+
+	GapTooLarge GapCause = "too-large" // a project's path does not fit, and the user has not decided (BackupIfItFits)
+	GapOldNodes GapCause = "old-nodes" // the backup needs a level that the swarm has not reached
+	GapMachine  GapCause = "machine"   // DataMachine
+	GapShared   GapCause = "shared"    // DataShared
+	GapDropped  GapCause = "dropped"   // DataDropped; Name is its path in the task
 )
+
+// IsMissing reports whether the gap's data belongs in the backup. A rehearsal then fails. Otherwise the data is left
+// out by a rule or by the user, and is only listed.
+func (g BackupGap) IsMissing() bool {
+	return !slices.Contains([]GapCause{GapOptedOut, GapMachine, GapShared, GapDropped}, g.Cause)
+}

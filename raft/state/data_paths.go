@@ -227,6 +227,15 @@ func (p DataPath) concerns(spec *swarm.ServiceSpec) bool {
 	return inUse || p.LeftBy(spec)
 }
 
+// MachinePath is what a node has found at the Data.Path of a task, with its templates filled in.
+type MachinePath struct {
+	Path string `json:"Path"`
+	// Size is about the bytes of its files. The node may stop counting once that is more than Disk.Snapshots.
+	Size int64 `json:"Size,omitempty"`
+	// Err is why the node cannot read it.
+	Err string `json:"Err,omitempty"`
+}
+
 // Disk is what a node reports about the file systems with its volumes and its snapshots.
 type Disk struct {
 	// Volumes and Snapshots are about the free bytes for each; zero if unknown. They are equal on one file system.

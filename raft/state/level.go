@@ -16,10 +16,10 @@ import (
 //
 // Level 6 is released with 0.6, and what a released level means never changes. Whatever 0.6 does not store waits for
 // level 7: a field, a kind of object, an action of a batch. Managers of 0.6 would preserve a new field, but decide as
-// if it were not there. The first such change raises Level, and all changes until the next release share it. Each has
-// a row in the table of internal/feature; TestReleasedFields fails for one that does not wait. A new field in a
-// message, or a new meaning of a stored value, waits, too, if 0.6 would do something wrong with it.
-const Level = 6
+// if it were not there. All changes until the next release share that level. Each has a row in the table of
+// internal/feature; TestReleasedFields fails for one that does not wait. A new field in a message, or a new meaning of
+// a stored value, waits, too, if 0.6 would do something wrong with it.
+const Level = 7
 
 // Oldest is the level of the last release, which OldestRelease names. Only programs from that release on work together
 // with this one. Data of all earlier levels still opens: the swarm then has this level at once.

@@ -193,6 +193,8 @@ type Node struct {
 	// Paths are the other places where tasks have data on the node, at most MaxVolumes.
 	Paths []DataPath `json:"Paths,omitempty"`
 	Disk  Disk       `json:"Disk,omitzero"`
+	// MachinePaths are the paths of the machine that the node's tasks use, or have used, for data, sorted by Path.
+	MachinePaths []MachinePath `json:"MachinePaths,omitempty"`
 	// BindSources has the node's answers for the paths of WatchedSources. A path is missing until the node has looked.
 	BindSources map[string]BindSource `json:"BindSources,omitempty"`
 }

@@ -14,7 +14,11 @@ import (
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
 // level: "service Spec.Shield": "agent/internal/control/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
-var unreleased = map[string]string{}
+var unreleased = map[string]string{
+	"node MachinePaths": "agent/dispatch stores the report only with feature.InPlaceBackups",
+	"volumeset InPlace": "sched/volumeset creates such sets only with feature.InPlaceBackups",
+	"volumeset Paths":   "only a set that is InPlace has any",
+}
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
 func TestReleasedFields(t *testing.T) {

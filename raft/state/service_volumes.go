@@ -141,17 +141,18 @@ func LocalVolumes(c *swarm.ContainerSpec) []string {
 	}
 	var names []string
 	for _, m := range c.Mounts {
-		if m.Type != mount.TypeVolume || m.Source == "" {
-			continue
-		}
-		if o := m.VolumeOptions; o != nil && !usesOwnDisk(o.DriverConfig) {
-			continue
-		}
-		if !slices.Contains(names, m.Source) {
+		if isLocalVolume(m) && !slices.Contains(names, m.Source) {
 			names = append(names, m.Source)
 		}
 	}
 	return names
+}
+
+func isLocalVolume(m mount.Mount) bool {
+	if m.Type != mount.TypeVolume || m.Source == "" {
+		return false
+	}
+	return m.VolumeOptions == nil || usesOwnDisk(m.VolumeOptions.DriverConfig)
 }
 
 // usesOwnDisk reports whether a volume's driver, which may be nil, is the engine's default one without a device.

@@ -30,6 +30,12 @@ type VolumeSet struct {
 	// Unnamed is set if the volumes are kept volumes that move with the slot of the only user. Such a set has no
 	// policy unless it is BackupOnly, and no named volume joins it.
 	Unnamed bool `json:"Unnamed,omitempty"`
+	// InPlace is set if the set only backs up what Holder has: its own volume of a name that other nodes may use too,
+	// or paths of its machine. Such a set is BackupOnly, never moves, and has no say in where tasks run. Its Volumes
+	// are unique only on Holder, so VolumeSetOn finds it, and VolumeSetOf does not.
+	InPlace bool `json:"InPlace,omitempty"`
+	// Paths has the path of the machine for each of the Volumes that stands for one, in a set that is InPlace.
+	Paths map[string]string `json:"Paths,omitempty"`
 	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
 	Policy CopyPolicy `json:"Policy,omitzero"`
 	// PolicyLevel is Oldest in a set that has had a policy. Only 0.6 reads it, and gives a set with less than 5 the
@@ -459,27 +465,4 @@ func (s *VolumeSet) FailoverText() string {
 	}
 	age := max(cmp.Or(c.Lost, c.Started).Sub(c.Taken), 0).Round(time.Second)
 	return "continues from a copy that was " + age.String() + " old"
-}
-
-// VolumeSet finds a set by ID.
-func (v View) VolumeSet(id string) *VolumeSet { return get[*VolumeSet](v, KindVolumeSet, id) }
-
-// VolumeSetOf finds the set that has a volume.
-func (v View) VolumeSetOf(volume string) *VolumeSet {
-	return get[*VolumeSet](v, KindVolumeSet, v.owner(volumeKey(volume)))
-}
-
-// VolumeSets lists all sets.
-func (v View) VolumeSets() []*VolumeSet { return list[*VolumeSet](v, KindVolumeSet, "") }
-
-func volumeSetClaims(s *VolumeSet) (keys []uniqueKey) {
-	for _, name := range s.Volumes {
-		keys = append(keys, volumeKey(name))
-	}
-	return keys
-}
-
-// volumeKey is not a nameKey, because the case matters in the names of volumes.
-func volumeKey(name string) uniqueKey {
-	return uniqueKey{class: className, scope: string(KindVolumeSet), name: name}
 }
