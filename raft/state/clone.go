@@ -83,6 +83,7 @@ func (n *Node) Clone() *Node {
 	c.External = slices.Clone(n.External)
 	c.Discards = slices.Clone(n.Discards)
 	c.Paths = slices.Clone(n.Paths)
+	c.MachinePaths = slices.Clone(n.MachinePaths)
 	c.BindSources = maps.Clone(n.BindSources)
 	c.Records = slices.Clone(n.Records)
 	c.UsedDuplicates = slices.Clone(n.UsedDuplicates)

@@ -190,6 +190,8 @@ func (d *memoryDisk) Pause(_ context.Context, names []string) (resume func(), _ 
 	return func() { add(-1) }, nil
 }
 
+func (d *memoryDisk) WithPaths(map[string]string) volume.Disk { return d }
+
 func (d *memoryDisk) Hiding(context.Context, []string) ([]disk.Hidden, error) { return nil, nil }
 
 func (d *memoryDisk) OpenWAL(context.Context, []string) (volume.WALReader, error) {

@@ -269,7 +269,7 @@ func (s *set) takeSnapshot(
 	parent := disk.Base(filepath.Join(s.dir, baseDir))
 	a, _ := s.n.assignments()
 	h = snapshot.Header{Epoch: v.Epoch, Node: a.Nodes[v.Holder].Hostname}
-	volumes, err := s.n.cfg.Disk.Describe(ctx, v.Volumes)
+	volumes, err := s.disk(v).Describe(ctx, v.Volumes)
 	if err != nil {
 		return h, err
 	}
@@ -327,7 +327,7 @@ func (s *set) capture(
 	defer w.Close()
 	base := filepath.Join(s.dir, baseDir)
 	tie := &walTie{set: s}
-	got, err := s.n.cfg.Disk.Capture(ctx, disk.CaptureOptions{
+	got, err := s.disk(v).Capture(ctx, disk.CaptureOptions{
 		Volumes: v.Volumes, Dir: base, Parent: parent, Budget: v.Policy.Pause, Stretch: s.stretch(v),
 		BeforePause: func(found snapshot.Postgres) { tie.beforePause(ctx, found) },
 	}, w)

@@ -299,11 +299,11 @@ func (s *set) restoreOne(ctx context.Context, v *state.VolumeSet, o offer, tag s
 	names := map[string]string{}
 	for _, x := range o.Volumes {
 		if slices.Contains(v.Volumes, x.Name) {
-			volumes = append(volumes, disk.Volume{Name: x.Name, Labels: x.Labels})
+			volumes = append(volumes, toRestore(v, x.Name, x.Labels))
 			names[x.Name] = x.Name
 		}
 	}
-	in, err := s.n.cfg.Disk.Create(ctx, tag, volumes)
+	in, err := s.disk(v).Create(ctx, tag, volumes)
 	if err != nil {
 		return err
 	}

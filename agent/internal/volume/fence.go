@@ -139,6 +139,7 @@ func (f *Fence) endLocked(id string) lease.Time {
 	former := s.FormerOn(f.cfg.NodeID)
 	replaced := s.Holder == f.cfg.NodeID && !s.Renewable(s.Holder, s.Epoch)
 	switch {
+	case s.InPlace:
 	case former != nil && former.Fork:
 		return 0
 	case replaced && (l == nil || s.Change.ByHand):
@@ -270,6 +271,9 @@ func mounts(t state.AssignedTask, s *state.VolumeSet, hostname string) bool {
 		return true
 	}
 	node := swarm.NodeDescription{Hostname: hostname}
+	if mountsPath(t, s, node) {
+		return true
+	}
 	names := state.TaskVolumes(&t.Task, t.Spec.ContainerSpec, t.ServiceLabels, node)
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(s.Volumes, name) })
 }

@@ -21,7 +21,7 @@ import (
 // also stops the work that needs no network, and keeps failing health checks from killing them.
 func (s *set) pause(ctx context.Context, v *state.VolumeSet) {
 	retry(ctx, func() error {
-		resume, err := s.n.cfg.Disk.Pause(ctx, v.Volumes)
+		resume, err := s.disk(v).Pause(ctx, v.Volumes)
 		if err == nil {
 			<-ctx.Done()
 			resume()

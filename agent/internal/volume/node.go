@@ -28,6 +28,7 @@ type Dial func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 
 // Disk reads and writes the node's volumes. Package disk describes the methods.
 type Disk interface {
+	WithPaths(paths map[string]string) Disk
 	Describe(ctx context.Context, names []string) ([]disk.Volume, error)
 	Capture(ctx context.Context, o disk.CaptureOptions, sink snapshot.Sink) (disk.Captured, error)
 	Scan(ctx context.Context, names []string, sink snapshot.Sink) error
@@ -189,7 +190,7 @@ func (n *Node) Permit(t state.AssignedTask) error {
 		why := ""
 		switch {
 		case !mounts(t, &s, a.Nodes[self].Hostname):
-		case s.FormerOn(self) != nil:
+		case s.FormerOn(self) != nil && !s.InPlace:
 			why = "another node holds them now"
 		case s.Holder != self:
 		case !s.Open():
@@ -201,7 +202,7 @@ func (n *Node) Permit(t state.AssignedTask) error {
 			return task.Temporary(reason.Errorf("waits for the volumes %s: %s", strings.Join(s.Volumes, ", "), why))
 		}
 	}
-	return nil
+	return n.awaitRestore(t, a)
 }
 
 // Run follows the assignments until ctx ends. Call it once.

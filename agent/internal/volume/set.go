@@ -115,7 +115,9 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 	if len(v.Dropped) > 0 && v.Change == nil && isMember {
 		add(func(ctx context.Context, _ *state.VolumeSet) { s.prune(ctx) }, "drop", v.Dropped)
 	}
-	if f := v.FormerOn(self); f != nil && (f.Fork || !v.Arriving) {
+	if f := v.FormerOn(self); f != nil && v.InPlace {
+		add(s.leaveInPlace, "leave")
+	} else if f != nil && (f.Fork || !v.Arriving) {
 		add(s.giveUp, "give up", f.Fork, f.Final, f.Volumes)
 	}
 	if v.Recovered && isMember {
@@ -293,7 +295,7 @@ func parseTag(tag string) (setID, change string, ok bool) {
 // have failed. A new holder then checks that it has all volumes: the old holder removes its own once this node has
 // reported.
 func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
-	self, d := s.n.cfg.NodeID, s.n.cfg.Disk
+	self, d := s.n.cfg.NodeID, s.disk(v)
 	isNewHolder := v.Holder == self && v.Arriving
 	for _, tag := range d.Sealed() {
 		id, change, _ := parseTag(tag)

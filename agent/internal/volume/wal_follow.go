@@ -149,7 +149,7 @@ func (f *walFollower) directories() ([]string, error) {
 // read stores the next batch.
 func (f *walFollower) read(ctx context.Context, dirs []string) (more bool, err error) {
 	if f.reader == nil {
-		if f.reader, err = f.n.cfg.Disk.OpenWAL(ctx, f.v.Volumes); err != nil {
+		if f.reader, err = f.disk(f.v).OpenWAL(ctx, f.v.Volumes); err != nil {
 			return false, err
 		}
 	}

@@ -84,7 +84,14 @@ type Disk struct {
 	cfg     Config
 	api     *client.Client
 	helpers Helpers
-	wake    chan struct{} // capacity 1: something is left to remove
+	// paths has the path of the machine for each name that stands for one.
+	paths map[string]string
+	*operations
+}
+
+// operations is what a Disk shares with the results of its WithPaths.
+type operations struct {
+	wake chan struct{} // capacity 1: something is left to remove
 	// pausing is a lock (capacity 1). It is held from the search for writers until a capture has resumed them, or Pause
 	// has paused them. Pauses must not overlap, because resuming a container would end both.
 	pausing chan struct{}
@@ -98,10 +105,19 @@ type Disk struct {
 // New returns a Disk.
 func New(cfg Config) *Disk {
 	return &Disk{
-		cfg: cfg, api: cfg.Client, helpers: cfg.Helpers, wake: make(chan struct{}, 1),
-		pausing: make(chan struct{}, 1), held: map[string]bool{},
-		working: map[string]bool{}, incoming: map[string]*Incoming{},
+		cfg: cfg, api: cfg.Client, helpers: cfg.Helpers,
+		operations: &operations{
+			wake: make(chan struct{}, 1), pausing: make(chan struct{}, 1), held: map[string]bool{},
+			working: map[string]bool{}, incoming: map[string]*Incoming{},
+		},
 	}
+}
+
+// WithPaths returns the same disk, on which the keys of paths name these paths of the machine instead of volumes.
+func (d *Disk) WithPaths(paths map[string]string) *Disk {
+	view := *d
+	view.paths = paths
+	return &view
 }
 
 // Remove removes the directory of a Disk that does not run. The marks of incomplete volumes stay, unless the volumes
@@ -119,6 +135,8 @@ type Volume struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// From is the volume's name in the stream that fills it, if it differs from Name.
 	From string `json:"-"`
+	// Optional lets Create leave out a path of the machine that has files.
+	Optional bool `json:"-"`
 }
 
 // Describe returns volumes of this node, with the labels that a copy of them should have.
