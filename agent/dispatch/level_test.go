@@ -40,7 +40,7 @@ func TestSessionLevel(t *testing.T) {
 	}
 	f.addNode("n1", swarm.NodeRoleWorker)
 	s := m.raw("n1")
-	s.until("the level", func(m downMessage) bool { return m.Level == state.Level })
+	s.until("the level", func(m downMessage) bool { return m.Level == state.Oldest })
 
 	// A program that sends no level counts as level 1.
 	f.addNode("old", swarm.NodeRoleWorker)
