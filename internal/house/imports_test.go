@@ -187,7 +187,7 @@ secrets:
 secrets/durable:
 
 # Tests, examples and separate modules.
-agent/internal/swarmtest: internal/backup
+agent/internal/swarmtest: internal/backup internal/defaults internal/rehearsal internal/stackvolume
     agent agent/api agent/config agent/discovery agent/dispatch agent/internal/control
     agent/internal/control/backups agent/internal/node/datadir agent/internal/node/dataplane agent/internal/node/facts
     agent/internal/node/leave agent/internal/volume agent/internal/volume/disk agent/manager agent/rpc agent/stats

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
@@ -54,6 +55,7 @@ type agent struct {
 
 	api        *api.Server
 	supervisor *manager.Supervisor
+	verifier   *backups.Verifier
 	collector  atomic.Pointer[stats.Collector]
 }
 
@@ -70,6 +72,7 @@ func newAgent(ctx context.Context, n *Node, uptime func() lease.Time) (_ *agent,
 		return nil, err
 	}
 	a.supervisor = a.newSupervisor(ctx)
+	a.verifier = &backups.Verifier{Start: startTrial, Logger: a.log}
 	for _, step := range []func() error{a.buildNetwork, a.buildSession, a.buildWorker, a.buildAPI} {
 		if err := step(); err != nil {
 			return nil, err
@@ -85,7 +88,7 @@ func (a *agent) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{
 		a.assignments.Run, a.announcements.Run, a.facts.Run, a.volumes.Run, a.worker.Run, a.session.Run,
-		a.api.Run, a.serveTaskProxy, a.supervisor.Run,
+		a.api.Run, a.serveEngine, a.serveTaskProxy, a.supervisor.Run,
 	} {
 		g.Go(func() error { return part(ctx) })
 	}
@@ -145,8 +148,13 @@ func (a *agent) buildSession() (err error) {
 	a.session, err = dispatch.NewClient(dispatch.ClientConfig{
 		RPC:      a.client,
 		Managers: a.managers,
-		Facts:    a.facts.Get,
-		Handler:  sessionHandler{a.assignments, a.node},
+		Facts: func() dispatch.Facts {
+			f := a.facts.Get()
+			f.Disk = state.Disk{Volumes: freeSpace, Snapshots: freeSpace}
+			return f
+		},
+		Watch:   a.facts.WatchSources,
+		Handler: sessionHandler{a.assignments, a.node},
 		Connected: func(addr string) {
 			if addr != "" {
 				a.worker.ReportAll()
@@ -201,9 +209,9 @@ func (a *agent) newVolumes() *volume.Node {
 			return since
 		},
 		Rename:   func(context.Context, string, string, map[string]string) error { return errors.ErrUnsupported },
-		Free:     func() int64 { return a.facts.Disk().Volumes },
+		Free:     func() int64 { return freeSpace },
 		Idle:     engine.volumeIdle,
-		Remove:   a.node.disk.remove,
+		Remove:   engine.removeVolume,
 		Prefetch: func(ctx context.Context, _ string) error { return engine.call(ctx) },
 		Attached: func() []string { return slices.Collect(maps.Keys(engine.running())) },
 		Now:      a.uptime,
@@ -222,22 +230,23 @@ func (h sessionHandler) Logs(ctx context.Context, req dispatch.LogRequest) (io.R
 	return out, err
 }
 
-func (h sessionHandler) Volumes(ctx context.Context, req state.VolumeRequest) (answer state.VolumeAnswer, _ error) {
+func (h sessionHandler) Volumes(ctx context.Context, req state.VolumeRequest) (answer state.VolumeAnswer, err error) {
+	engine := h.node.engine
+	if err := engine.call(ctx); err != nil {
+		return answer, err
+	}
+
 	switch req.Do {
 	case state.VolumesList:
-		for _, v := range h.node.disk.list() {
-			var listed state.EngineVolume
-			listed.Name, listed.Driver = v.Name, "local"
-			answer.Volumes = append(answer.Volumes, listed)
-		}
-		return answer, h.node.engine.call(ctx)
+		answer.Volumes = engine.listVolumes()
 	case state.VolumesCreate:
-		return h.node.disk.createEmpty(ctx, req.Name)
+		answer.Volumes, err = engine.createVolume(ctx, req.Name, req.Labels)
 	case state.VolumesRemove:
-		if err := h.node.engine.volumeIdle(ctx, req.Name); err != nil {
-			return answer, err
-		}
-		return answer, h.node.disk.remove(ctx, req.Name)
+		err = engine.removeVolume(ctx, req.Name)
+	case state.VolumesPrune:
+		answer.Volumes, err = engine.pruneVolumes(ctx, req.All, req.Keep)
+	default:
+		err = errNeedsLab
 	}
-	return answer, errNeedsLab
+	return answer, err
 }

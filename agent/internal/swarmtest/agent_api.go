@@ -19,7 +19,9 @@ import (
 )
 
 func (a *agent) buildAPI() error {
-	noEngine, err := newClient(func(context.Context) (net.Conn, error) { return nil, errNeedsLab })
+	engine, err := newClient(func(ctx context.Context) (net.Conn, error) {
+		return a.sockets.dial(ctx, a.node.addr(enginePort))
+	})
 	if err != nil {
 		return err
 	}
@@ -27,11 +29,11 @@ func (a *agent) buildAPI() error {
 	if err != nil {
 		return err
 	}
-	member := api.Member{Forward: a, Stats: a.stats, Snapshots: a.volumes.Source}
+	member := api.Member{Forward: a, Stats: a.stats, Snapshots: a.volumes.Source, Verifier: a.verifier}
 	a.api, err = api.New(api.Config{
 		Listener: ln,
 		Node:     a,
-		Engine:   noEngine,
+		Engine:   engine,
 		Member:   func() (api.Member, bool) { return member, true },
 		NewToken: manager.NewToken,
 		NewSpec:  manager.DefaultSpec,

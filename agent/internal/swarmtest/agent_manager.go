@@ -66,7 +66,7 @@ func (a *agent) newManager(ctx context.Context) (manager.Instance, error) {
 	return observedManager{m, a}, err
 }
 
-// observedManager runs a manager together with its statistics, and shows its commits to the swarm's observer.
+// observedManager runs a manager with its statistics and backups, and shows its commits to the swarm's observer.
 type observedManager struct {
 	*manager.Manager
 	agent *agent
@@ -90,6 +90,7 @@ func (m observedManager) Run(ctx context.Context, up func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	beside.Go(func() { collector.Run(ctx) })
+	beside.Go(func() { m.agent.newKeeper(cluster).Run(ctx) })
 	beside.Go(func() { _ = cluster.Store().Follow(ctx, func(state.View) {}, m.agent.node.swarm.observer.see) })
 	return m.Manager.Run(ctx, up)
 }

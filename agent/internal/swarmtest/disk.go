@@ -1,30 +1,39 @@
 package swarmtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// memoryDisk has a machine's volumes, and implements volume.Disk.
+// freeSpace is the room on each machine's disk.
+const freeSpace = 100 << 30
+
+// memoryDisk has a machine's volumes and directories, and implements volume.Disk.
 type memoryDisk struct {
 	fault   *Fault
 	changed func() // the list of volumes
+	// paths has the path of the machine for each name that stands for one.
+	paths map[string]string
+	*files
+}
 
-	mu      sync.Mutex
-	volumes map[string]*memoryVolume
-	sealed  map[string][]memoryVolume // by tag
-	pauses  map[string]int            // by volume
+// files is what a memoryDisk shares with the results of its WithPaths.
+type files struct {
+	mu          sync.Mutex
+	volumes     map[string]*memoryVolume
+	directories map[string]*directory     // by path
+	sealed      map[string][]memoryVolume // by tag
+	pauses      map[string]int            // by Mount.Source
 }
 
 // memoryVolume is a volume with one file.
@@ -32,14 +41,27 @@ type memoryVolume struct {
 	disk.Volume
 	File    string
 	created time.Time
+	taken   time.Time // when it arrived, or a task last got it
+	path    string    // of the machine, if the volume only stands for that
 }
 
 func newMemoryDisk(fault *Fault, changed func()) *memoryDisk {
-	return &memoryDisk{
-		fault: fault, changed: changed,
-		volumes: map[string]*memoryVolume{}, sealed: map[string][]memoryVolume{}, pauses: map[string]int{},
-	}
+	return &memoryDisk{fault: fault, changed: changed, files: &files{
+		volumes:     map[string]*memoryVolume{},
+		directories: map[string]*directory{},
+		sealed:      map[string][]memoryVolume{},
+		pauses:      map[string]int{},
+	}}
 }
+
+func (d *memoryDisk) WithPaths(paths map[string]string) volume.Disk {
+	view := *d
+	view.paths = paths
+	return &view
+}
+
+// source returns the Mount.Source of a set's member.
+func (d *memoryDisk) source(name string) string { return cmp.Or(d.paths[name], name) }
 
 // use calls f under the lock, once the disk has answered.
 func (d *memoryDisk) use(ctx context.Context, f func() error) error {
@@ -51,69 +73,47 @@ func (d *memoryDisk) use(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// mount creates the volumes that a task lacks.
-func (d *memoryDisk) mount(names []string, t state.Task) error {
-	defer d.changed()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, name := range names {
-		for _, hidden := range d.sealed {
-			if slices.ContainsFunc(hidden, func(v memoryVolume) bool { return v.Name == name }) {
-				return fmt.Errorf("volume %s is incomplete", name)
-			}
-		}
-		if d.volumes[name] == nil {
-			labels := map[string]string{state.LabelService: t.ServiceName, state.LabelSlot: strconv.Itoa(t.Slot)}
-			d.volumes[name] = &memoryVolume{Volume: disk.Volume{Name: name, Labels: labels}, created: time.Now()}
-		}
+// fileLocked returns the file of a volume or directory, or nil if there is no such source.
+func (d *memoryDisk) fileLocked(source string) *string {
+	if v := d.volumes[source]; v != nil {
+		return &v.File
+	}
+	if dir := d.directories[source]; dir != nil {
+		return &dir.file
 	}
 	return nil
 }
 
-// write replaces a volume's file, unless its writers are paused or the disk does not work.
-func (d *memoryDisk) write(name, content string) (old string, ok bool) {
+// write replaces the file of a volume or directory, unless the disk does not work.
+func (d *memoryDisk) write(source string, next func(old string) string) (ok bool) {
 	c, _ := d.fault.get()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	v, works := d.volumes[name], !c.stalled && !c.cut
-	if v == nil || d.pauses[name] > 0 || !works {
-		return "", false
+
+	file := d.fileLocked(source)
+	if file == nil || c.stalled || c.cut {
+		return false
 	}
-	old, v.File = v.File, content
-	return old, true
+
+	*file = next(*file)
+	return true
 }
 
-// content returns a volume's file, whatever the disk's condition is.
-func (d *memoryDisk) content(name string) string {
+// isPaused reports whether a container with these mounts is paused.
+func (d *memoryDisk) isPaused(mounts []Mount) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if v := d.volumes[name]; v != nil {
-		return v.File
+	return slices.ContainsFunc(mounts, func(m Mount) bool { return d.pauses[m.Source] > 0 })
+}
+
+// content returns the file of a volume or directory, whatever the disk's condition is.
+func (d *memoryDisk) content(source string) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if file := d.fileLocked(source); file != nil {
+		return *file
 	}
 	return ""
-}
-
-// createEmpty creates a volume for a user, unless it exists.
-func (d *memoryDisk) createEmpty(ctx context.Context, name string) (state.VolumeAnswer, error) {
-	if err := d.fault.pass(ctx); err != nil {
-		return state.VolumeAnswer{}, err
-	}
-	var created state.EngineVolume
-	created.Name, created.Driver = name, "local"
-	return state.VolumeAnswer{Volumes: []state.EngineVolume{created}}, d.mount([]string{name}, state.Task{})
-}
-
-func (d *memoryDisk) list() []state.Volume {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	list := []state.Volume{}
-	for _, name := range slices.Sorted(maps.Keys(d.volumes)) {
-		v := d.volumes[name]
-		slot, _ := strconv.Atoi(v.Labels[state.LabelSlot])
-		list = append(list,
-			state.Volume{Name: name, Service: v.Labels[state.LabelService], Slot: slot, Created: v.created.UTC()})
-	}
-	return list
 }
 
 func (d *memoryDisk) remove(ctx context.Context, name string) error {
@@ -127,10 +127,15 @@ func (d *memoryDisk) remove(ctx context.Context, name string) error {
 func (d *memoryDisk) read(ctx context.Context, names []string) (found []memoryVolume, err error) {
 	err = d.use(ctx, func() error {
 		for _, name := range names {
-			if d.volumes[name] == nil {
+			file := d.fileLocked(d.source(name))
+			switch {
+			case file == nil:
 				return fmt.Errorf("volume %s: %w", name, disk.ErrNoVolume)
+			case d.paths[name] != "":
+				found = append(found, memoryVolume{Volume: disk.Volume{Name: name}, File: *file})
+			default:
+				found = append(found, *d.volumes[name])
 			}
-			found = append(found, *d.volumes[name])
 		}
 		return nil
 	})
@@ -140,7 +145,7 @@ func (d *memoryDisk) read(ctx context.Context, names []string) (found []memoryVo
 func (d *memoryDisk) Describe(ctx context.Context, names []string) (described []disk.Volume, _ error) {
 	found, err := d.read(ctx, names)
 	for _, v := range found {
-		described = append(described, v.Volume)
+		described = append(described, disk.Volume{Name: v.Name, Labels: maps.Clone(v.Labels)})
 	}
 	return described, err
 }
@@ -183,14 +188,12 @@ func (d *memoryDisk) Pause(_ context.Context, names []string) (resume func(), _ 
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		for _, name := range names {
-			d.pauses[name] += n
+			d.pauses[d.source(name)] += n
 		}
 	}
 	add(1)
 	return func() { add(-1) }, nil
 }
-
-func (d *memoryDisk) WithPaths(map[string]string) volume.Disk { return d }
 
 func (d *memoryDisk) Hiding(context.Context, []string) ([]disk.Hidden, error) { return nil, nil }
 

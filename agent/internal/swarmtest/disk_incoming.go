@@ -20,7 +20,7 @@ import (
 func (d *memoryDisk) Create(ctx context.Context, tag string, volumes []disk.Volume) (volume.Incoming, error) {
 	in := &incoming{}
 	for _, v := range volumes {
-		in.volumes = append(in.volumes, memoryVolume{Volume: v})
+		in.volumes = append(in.volumes, memoryVolume{Volume: v, path: d.paths[v.Name]})
 	}
 	in.seal = func() error { return d.seal(ctx, tag, in.volumes) }
 	return in, d.fault.pass(ctx)
@@ -29,7 +29,7 @@ func (d *memoryDisk) Create(ctx context.Context, tag string, volumes []disk.Volu
 func (d *memoryDisk) seal(ctx context.Context, tag string, volumes []memoryVolume) error {
 	return d.use(ctx, func() error {
 		for _, v := range volumes {
-			if old := d.volumes[v.Name]; old != nil && old.File != "" {
+			if d.isOccupiedLocked(v) && !v.Optional {
 				return fmt.Errorf("volume %s %w", v.Name, disk.ErrExists)
 			}
 			delete(d.volumes, v.Name)
@@ -37,6 +37,12 @@ func (d *memoryDisk) seal(ctx context.Context, tag string, volumes []memoryVolum
 		d.sealed[tag] = volumes
 		return nil
 	})
+}
+
+// isOccupiedLocked reports whether there are files where a new volume belongs.
+func (d *memoryDisk) isOccupiedLocked(v memoryVolume) bool {
+	file := d.fileLocked(cmp.Or(v.path, v.Name))
+	return file != nil && *file != ""
 }
 
 func (d *memoryDisk) Sealed() (tags []string) {
@@ -49,7 +55,15 @@ func (d *memoryDisk) Commit(ctx context.Context, tag string) error {
 	defer d.changed()
 	return d.use(ctx, func() error {
 		for _, v := range d.sealed[tag] {
-			v.created, v.From = time.Now(), ""
+			if v.path != "" {
+				if err := d.fillDirectoryLocked(v); err != nil {
+					return err
+				}
+				continue
+			}
+
+			v.From = ""
+			v.created, v.taken = time.Now(), time.Now()
 			d.volumes[v.Name] = &v
 		}
 		delete(d.sealed, tag)

@@ -13,8 +13,11 @@
 // a real Raft log (agent.go). Three things are stand-ins, and each has a Fault that makes it slow, stalled or cut:
 //
 //	network.go, conn.go  TCP between the machines and between their mesh addresses
-//	engine.go            containers, which do what their arguments say
-//	disk.go              volumes with one file each, and the time that Raft's writes take
+//	engine*.go           containers, which do what their arguments say, and write to their mounts (mounts.go)
+//	disk*.go             volumes and directories with one file each, and the time that Raft's writes take
+//
+// The off-site store is a real directory (backups.go). Swarm.Recover restores it on new machines, and the old ones can
+// return beside them (recovery.go).
 //
 // In every test, the swarm checks that no healthy and reachable node is given up (observer.go), and that no volume has
 // two writers or loses a write without a failover (writers.go). A test that fails prints the swarm's history, and with

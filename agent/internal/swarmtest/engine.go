@@ -3,7 +3,7 @@ package swarmtest
 import (
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -20,8 +20,8 @@ type Container struct {
 	Node    *Node
 	Task    state.AssignedTask
 	Started time.Time
+	Mounts  []Mount
 
-	volumes  []string
 	rebooted bool
 }
 
@@ -37,11 +37,12 @@ type engine struct {
 
 	mu      sync.Mutex
 	started []*Container
+	created map[string]Container // those that exist, by the IDs of their tasks
 }
 
 func newEngine(n *Node) *engine {
 	containers := tasktest.NewEngine()
-	return &engine{Executor: containers.Executor(), node: n, containers: containers}
+	return &engine{Executor: containers.Executor(), node: n, containers: containers, created: map[string]Container{}}
 }
 
 // call takes as long as the engine needs to answer.
@@ -62,27 +63,39 @@ func (e *engine) all() (all []Container) {
 	return all
 }
 
-// running returns the volumes of the running containers, by the IDs of their tasks.
-func (e *engine) running() map[string][]string {
+// existing returns the containers that have not been removed.
+func (e *engine) existing() []Container {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	volumes := map[string][]string{}
-	for _, c := range e.started {
-		if e.containers.Running(c.Task.Task.ID) {
-			volumes[c.Task.Task.ID] = c.volumes
-		}
-	}
-	return volumes
+	return slices.Collect(maps.Values(e.created))
 }
 
-// volumeIdle implements volume.Config.Idle.
-func (e *engine) volumeIdle(ctx context.Context, name string) error {
-	for id, volumes := range e.running() {
-		if slices.Contains(volumes, name) {
-			return fmt.Errorf("volume %s is in use by task %s", name, id)
+// running returns the running containers, by the IDs of their tasks.
+func (e *engine) running() map[string]Container {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	running := maps.Clone(e.created)
+	maps.DeleteFunc(running, func(_ string, c Container) bool { return !c.Running() })
+	return running
+}
+
+// Remove implements task.Executor. An unnamed volume without files ends with its last container.
+func (e *engine) Remove(ctx context.Context, taskID string) error {
+	if err := e.Executor.Remove(ctx, taskID); err != nil {
+		return err
+	}
+
+	e.mu.Lock()
+	removed := e.created[taskID]
+	delete(e.created, taskID)
+	e.mu.Unlock()
+
+	for _, m := range removed.Mounts {
+		if state.IsKept(m.Source) && len(e.users(m.Source)) == 0 {
+			e.node.disk.removeIfEmpty(m.Source)
 		}
 	}
-	return e.call(ctx)
+	return nil
 }
 
 func (e *engine) powerOff() {
@@ -106,21 +119,6 @@ func (e *engine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	return d, err
 }
 
-// DataVolumes and the next three methods are for the node's facts.
-func (e *engine) DataVolumes(ctx context.Context) ([]state.Volume, error) {
-	if err := e.call(ctx); err != nil {
-		return nil, err
-	}
-	return e.node.disk.list(), nil
-}
-
-func (e *engine) DataPaths(context.Context) ([]state.DataPath, error) { return nil, nil }
-func (e *engine) VolumesDir() string                                  { return "" }
-
-func (e *engine) BindSource(context.Context, string) (none state.BindSource, _ error) {
-	return none, errNeedsLab
-}
-
 // Controller implements task.Executor.
 func (e *engine) Controller(t state.AssignedTask) (task.Controller, error) {
 	spec := t.Spec.ContainerSpec
@@ -133,24 +131,30 @@ func (e *engine) Controller(t state.AssignedTask) (task.Controller, error) {
 		simple.Spec.ContainerSpec.Args = []string{"serve"}
 	}
 	inner, err := e.Executor.Controller(simple)
-	volumes := state.TaskVolumes(&t.Task, spec, t.ServiceLabels, swarm.NodeDescription{Hostname: e.node.Name})
-	return &controller{Controller: inner, engine: e, task: t, volumes: volumes}, err
+	return &controller{Controller: inner, engine: e, task: t}, err
 }
 
 // controller implements task.Controller.
 type controller struct {
 	task.Controller
-	engine  *engine
-	task    state.AssignedTask
-	volumes []string
+	engine *engine
+	task   state.AssignedTask
 }
 
 func (c *controller) Prepare(ctx context.Context) error {
-	if err := c.engine.call(ctx); err != nil {
+	e := c.engine
+	if err := e.call(ctx); err != nil {
 		return err
 	}
-	if err := c.engine.node.disk.mount(c.volumes, c.task.Task); err != nil {
-		return task.Temporary(err)
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if _, exists := e.created[c.task.Task.ID]; !exists {
+		mounts, err := e.node.prepareMounts(c.task)
+		if err != nil {
+			return err
+		}
+		e.created[c.task.Task.ID] = Container{Node: e.node, Task: c.task, Mounts: mounts}
 	}
 	return c.Controller.Prepare(ctx)
 }
@@ -172,7 +176,11 @@ func (c *controller) Start(ctx context.Context) error {
 		}
 		return err
 	}
-	e.started = append(e.started, &Container{Node: e.node, Task: c.task, Started: time.Now(), volumes: c.volumes})
+	mounts := slices.Clone(e.created[c.task.Task.ID].Mounts)
+	for i, m := range mounts {
+		mounts[i].Found = e.node.Read(m.Source)
+	}
+	e.started = append(e.started, &Container{Node: e.node, Task: c.task, Started: time.Now(), Mounts: mounts})
 	e.node.note("starts %s", c.task.Task.Name())
 	if args := c.task.Spec.ContainerSpec.Args; len(args) == 2 && args[0] == "sleep" {
 		return c.exitAfter(args[1])
@@ -205,6 +213,7 @@ func (c *controller) Wait(ctx context.Context) error {
 	if err := c.engine.call(ctx); err != nil {
 		return err
 	}
+	defer c.engine.node.disk.changed() // a node looks into the volumes of a task that has ended
 	c.engine.mu.Lock()
 	defer c.engine.mu.Unlock()
 	if last := c.lastLocked(); last != nil && last.rebooted {
@@ -217,6 +226,7 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	if err := c.engine.call(ctx); err != nil {
 		return err
 	}
+	defer c.engine.node.disk.changed()
 	return c.Controller.Shutdown(ctx)
 }
 
@@ -224,5 +234,5 @@ func (c *controller) Remove(ctx context.Context) error {
 	if err := c.engine.call(ctx); err != nil {
 		return err
 	}
-	return c.Controller.Remove(ctx)
+	return c.engine.Remove(ctx, c.task.Task.ID)
 }

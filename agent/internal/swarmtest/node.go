@@ -17,8 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// The ports of each machine. apiPort stands for its socket.
-const controlPort, apiPort, meshPort = 2377, 2375, 51820
+// The ports of each machine. apiPort stands for its socket, and enginePort for its engine's.
+const controlPort, apiPort, enginePort, meshPort = 2377, 2375, 2374, 51820
 
 // Node is a machine of the swarm. Its disk and its containers outlive its agent.
 type Node struct {
@@ -54,7 +54,7 @@ func (s *Swarm) newNode(name string) *Node {
 		s.network.change(func() {})
 		s.noteReachability()
 	})
-	n.host = &host{addr: netip.AddrFrom4([4]byte{192, 0, 2, byte(len(s.Nodes) + 1)}), fault: n.Network}
+	n.host = &host{addr: netip.AddrFrom4([4]byte{192, 0, 2, byte(len(s.machines) + 1)}), fault: n.Network}
 	n.engine = newEngine(n)
 	n.disk = newMemoryDisk(n.Disk, func() {
 		if a := n.agent.Load(); a != nil {
@@ -63,6 +63,7 @@ func (s *Swarm) newNode(name string) *Node {
 	})
 	s.Must(os.Mkdir(n.dir, 0o700))
 	s.Nodes = append(s.Nodes, n)
+	s.machines = append(s.machines, n)
 	return n
 }
 
@@ -162,14 +163,11 @@ func (n *Node) PowerOff() {
 	n.booted = time.Time{}
 }
 
-// Written returns the time of the last write that the node's disk has in a volume, or zero.
-func (n *Node) Written(volume string) time.Time {
-	sinceStart, err := time.ParseDuration(n.disk.content(volume))
-	if err != nil {
-		return time.Time{}
-	}
-	return n.swarm.history.began.Add(sinceStart)
-}
+// Read returns the last write that the node's disk has in a volume, or in a directory of the machine.
+func (n *Node) Read(source string) Write { return n.swarm.parseWrite(n.disk.content(source)) }
+
+// Written returns the time of that write, or zero.
+func (n *Node) Written(source string) time.Time { return n.Read(source).Time }
 
 // Running reports whether the node's agent runs.
 func (n *Node) Running() bool { return n.agent.Load() != nil }

@@ -1,6 +1,7 @@
 package swarmtest
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -26,7 +27,7 @@ type observer struct {
 	mu        sync.Mutex
 	index     uint64
 	outages   map[string][]outage // by node ID
-	failovers map[string]int      // by volume, including restores
+	failovers map[string]int      // by volume or path, including restores
 }
 
 // outage is a period in which a node had no agent, or could not reach all others. to is zero while it lasts.
@@ -149,7 +150,7 @@ func (o *observer) seeSetLocked(old, s *state.VolumeSet) {
 		o.swarm.Notef("store: the %s of %s has ended on %s %s", c.Kind, s.Name(), s.Holder, c.Err)
 		if c.Kind != state.ChangeMove && c.Err == "" {
 			for _, volume := range s.Volumes {
-				o.failovers[volume]++
+				o.failovers[cmp.Or(s.Paths[volume], volume)]++
 			}
 		}
 	}

@@ -158,7 +158,7 @@ func (s *story) drain(through *Node) (check func()) {
 	return func() {
 		s.Eventually(10*time.Minute, "the acknowledged drain of "+n.Name, func() error {
 			if left := n.engine.running(); err == nil && len(left) > 0 {
-				return fmt.Errorf("it still runs %v", left)
+				return fmt.Errorf("it still runs %d tasks", len(left))
 			}
 			return nil
 		})

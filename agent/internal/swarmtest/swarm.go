@@ -7,7 +7,9 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,10 +28,20 @@ type Swarm struct {
 	// Nodes has the Managers, and then the Workers.
 	Nodes, Managers, Workers []*Node
 
-	dir      string
+	*world
 	network  *network
-	history  *history
 	observer *observer
+}
+
+// world is what a swarm shares with those that are recovered from its backups.
+type world struct {
+	dir      string
+	history  *history
+	machines []*Node
+	watchers sync.WaitGroup
+	// imageVolumes has the VOLUMEs of images, by their names.
+	imageVolumes sync.Map
+	watchWrites  atomic.Pointer[func(c Container, m Mount, found, written Write)]
 }
 
 // Run starts a swarm, and calls scenario when all its nodes are ready.
@@ -39,30 +51,43 @@ func Run(t *testing.T, size Size, scenario func(*Swarm)) {
 	if err := startCodecs(t.Context(), dir); err != nil {
 		t.Fatal(err)
 	}
+
 	inBubble(t, func(t *testing.T) {
-		s := &Swarm{
-			T:       t,
-			dir:     dir,
-			network: &network{hosts: map[netip.Addr]*host{}, parted: map[[2]*host]bool{}},
-			history: &history{began: time.Now()},
-		}
-		s.observer = &observer{swarm: s, outages: map[string][]outage{}, failovers: map[string]int{}}
-		for i := range size.Managers {
-			s.Managers = append(s.Managers, s.newNode(fmt.Sprint("m", i+1)))
-		}
-		for i := range size.Workers {
-			s.Workers = append(s.Workers, s.newNode(fmt.Sprint("w", i+1)))
-		}
-		var watchers sync.WaitGroup
-		watchers.Go(func() { s.keepWriting(t.Context()) })
-		watchers.Go(func() { s.noteLeaders(t.Context()) })
-		t.Cleanup(func() {
-			watchers.Wait()
-			s.stop()
-		})
+		w := &world{dir: dir, history: &history{began: time.Now()}}
+		s := w.newSwarm(t, size)
+		t.Cleanup(s.stop)
+
+		s.Must(s.Managers[0].createSwarm(s.Context()))
 		s.start()
 		scenario(s)
 	})
+}
+
+// newSwarm returns machines that are off, in a network of their own. Their numbers follow those of earlier machines.
+func (w *world) newSwarm(t *testing.T, size Size) *Swarm {
+	s := &Swarm{T: t, world: w, network: &network{hosts: map[netip.Addr]*host{}, parted: map[[2]*host]bool{}}}
+	s.observer = &observer{swarm: s, outages: map[string][]outage{}, failovers: map[string]int{}}
+
+	for range size.Managers {
+		s.Managers = append(s.Managers, s.newNode(w.nextName("m")))
+	}
+	for range size.Workers {
+		s.Workers = append(s.Workers, s.newNode(w.nextName("w")))
+	}
+
+	w.watchers.Go(func() { s.keepWriting(t.Context()) })
+	w.watchers.Go(func() { s.noteLeaders(t.Context()) })
+	return s
+}
+
+func (w *world) nextName(prefix string) string {
+	number := 1
+	for _, n := range w.machines {
+		if strings.HasPrefix(n.Name, prefix) {
+			number++
+		}
+	}
+	return fmt.Sprint(prefix, number)
 }
 
 // tempDir returns a directory for the nodes' files, in memory if there is room: real syncs would take most of the time.
@@ -80,9 +105,9 @@ func tempDir(t *testing.T) string {
 	return dir
 }
 
+// start starts the first manager, which has its identity, and joins the other nodes.
 func (s *Swarm) start() {
 	first := s.Managers[0]
-	s.Must(first.createSwarm(s.Context()))
 	first.Start()
 	tokens := s.View().Cluster().JoinTokens
 	for _, n := range s.Nodes[1:] {
@@ -105,15 +130,16 @@ func (s *Swarm) start() {
 	})
 }
 
-// stop ends all nodes. The bubble then fails the test if a goroutine is left.
+// stop ends the nodes of all swarms. The bubble then fails the test if a goroutine is left.
 func (s *Swarm) stop() {
+	s.watchers.Wait()
 	if s.Failed() || *withLogs {
-		s.Logf("the swarm's history:\n%s", s.history.print(s.Nodes))
+		s.Logf("the swarm's history:\n%s", s.history.print(s.machines))
 	}
-	for _, n := range s.Nodes {
+	for _, n := range s.machines {
 		n.Kill()
 	}
-	for _, n := range s.Nodes {
+	for _, n := range s.machines {
 		n.awaitEnd()
 	}
 	s.Pass(5 * time.Minute) // the last timeouts of libraries

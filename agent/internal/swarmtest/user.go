@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -203,5 +204,12 @@ func (s *Swarm) Create(spec swarm.ServiceSpec) {
 // On returns a spec whose tasks run only on nodes that meet a constraint.
 func On(constraint string, spec swarm.ServiceSpec) swarm.ServiceSpec {
 	spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{constraint}}
+	return spec
+}
+
+// Compose returns a spec with the defaults that `meshswarm deploy` gives the services of a new stack.
+func Compose(spec swarm.ServiceSpec) swarm.ServiceSpec {
+	spec.Labels = maps.Clone(spec.Labels)
+	defaults.New().Apply(&spec, defaults.OfServices)
 	return spec
 }

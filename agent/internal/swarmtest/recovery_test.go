@@ -1,0 +1,38 @@
+package swarmtest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+)
+
+// All machines are lost. A named and an unnamed volume come back from the off-site store, on the same new machine.
+func TestRecoveryOnNewMachines(t *testing.T) {
+	Run(t, oneManager, func(s *Swarm) {
+		spec := Compose(Service("app", 1))
+		spec.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "app", Target: "/data"}}
+		s.DeclareVolumes("app:1", "/uploads")
+		s.KeepBackups()
+		s.Deploy("shop", spec)
+		s.Pass(2 * time.Minute)
+		if report := s.Leader().Rehearse(); !report.Passed {
+			s.Fatalf("the rehearsal has failed: %+v", report)
+		}
+
+		before := s.AwaitRunning("app", 1)[0]
+		s.PowerOff()
+		next := s.Recover(oneManager)
+		next.RemoveLostNodes()
+		s.Must(next.RestoreVolumes())
+		next.TakeOver()
+
+		after := next.AwaitRunning("app", 1)[0]
+		for _, target := range []string{"/data", "/uploads"} {
+			want := before.Node.Read(before.Mount(target).Source).Origin
+			if got := after.Mount(target).Found.Origin; got == "" || got != want {
+				s.Errorf("the task starts with the files since %q in %s, want those since %q", got, target, want)
+			}
+		}
+	})
+}
