@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
 	"github.com/meshswarm/meshswarm/internal/backup"
@@ -34,7 +35,22 @@ func (w *world) storeDir() string { return filepath.Join(w.dir, "off-site") }
 // StoreFile returns the content of the file that describes the off-site store.
 func (s *Swarm) StoreFile() []byte {
 	s.Must(os.MkdirAll(s.storeDir(), 0o700))
-	return []byte("key=" + strings.Repeat("A", 43) + "=\ndirectory=" + s.storeDir())
+	return storeFile(s.storeDir())
+}
+
+func storeFile(dir string) []byte {
+	return []byte("key=" + strings.Repeat("A", 43) + "=\ndirectory=" + dir)
+}
+
+// startImageCodecs is startCodecs for the lists of images. The second backup reads the list of the first.
+func startImageCodecs(ctx context.Context, dir string) error {
+	store, err := snapshot.ParseOffSite(storeFile(dir))
+	if err != nil {
+		return err
+	}
+
+	put := func() error { return store.PutBackupWithImages(ctx, "swarm", time.Now(), []byte("state"), nil) }
+	return errors.Join(put(), put())
 }
 
 // KeepBackups is `meshswarm backup --outside`. It returns after the first backup of the state.

@@ -48,7 +48,7 @@ type world struct {
 func Run(t *testing.T, size Size, scenario func(*Swarm)) {
 	t.Helper()
 	dir := tempDir(t)
-	if err := startCodecs(t.Context(), dir); err != nil {
+	if err := errors.Join(startCodecs(t.Context(), dir), startImageCodecs(t.Context(), dir)); err != nil {
 		t.Fatal(err)
 	}
 
