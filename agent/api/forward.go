@@ -40,7 +40,7 @@ const (
 	leaderWait        = 10 * time.Second
 	missingLeaderWait = time.Second
 	leaderPoll        = 20 * time.Millisecond
-	// forwardTimeout limits a forwarded request that is not a stream. It is longer than the leader's own limit.
+	// forwardTimeout limits a forwarded request, unless it mayTakeLong. It is longer than the leader's own limit.
 	forwardTimeout = control.RequestTimeout + 5*time.Second
 	// deposedGrace is how long a manager that no longer leads may still take to answer.
 	deposedGrace = 2 * time.Second
@@ -174,7 +174,7 @@ func (f *forwarder) forward(
 	ctx context.Context, via http.RoundTripper, c control.Cluster, addr string,
 	w http.ResponseWriter, r *http.Request, body []byte,
 ) (done bool, err error) {
-	if !isStream(r) {
+	if !mayTakeLong(r) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, forwardTimeout)
 		defer cancel()
@@ -284,9 +284,13 @@ func (f *forwarder) caughtUp(next httputils.APIFunc) httputils.APIFunc {
 	}
 }
 
-func isStream(r *http.Request) bool {
-	segs := segments(r.URL.Path)
-	return r.Method == http.MethodGet && segs[len(segs)-1] == "logs"
+// mayTakeLong reports whether a request may outlast control.RequestTimeout: logs, and our own routes, which stream or
+// wait for nodes and stores within their own limits. They end like any other if the leader is deposed before it
+// answers, or if it stops answering the connection's pings.
+func mayTakeLong(r *http.Request) bool {
+	_, path := splitVersion(r.URL.Path)
+	segs := segments(path)
+	return segs[0] == "meshswarm" || (r.Method == http.MethodGet && segs[len(segs)-1] == "logs")
 }
 
 // catchUp waits for this manager's replica, so that the user's next read here sees the change. If the replica stays
