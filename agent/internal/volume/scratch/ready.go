@@ -17,9 +17,13 @@ import (
 // A database has startTime to become ready, and a further second for each replayRate bytes.
 const startTime, replayRate = 10 * time.Minute, 1 << 20
 
+// A server that seems ready has proofTime to show that it uses the restored files, and a further second for each
+// loadRate bytes.
+const proofTime, loadRate = time.Minute, 10 << 20
+
 // probe tells when a server is ready, and whether it uses the restored files.
 type probe interface {
-	// ready returns an error that wraps errNotYet while the server starts.
+	// ready returns an error that wraps errNotYet while the server starts, and errUnproven if it may be ready.
 	ready(ctx context.Context) error
 }
 
@@ -27,6 +31,9 @@ var (
 	errNotYet = errors.New("not ready")
 	// A member of a cluster stays like this without its peers, so the backup is not to blame.
 	errUnhealthy = fmt.Errorf("%w: it listens on a port, but its health check fails", errNotYet)
+	// A server may say nothing and change nothing, so the backup is not to blame either.
+	errUnproven = errors.New("it became ready, but nothing shows that it uses the restored files: check that it " +
+		"keeps its data in this volume")
 )
 
 // run starts a container that has been created, and returns nil once its database is ready on the restored files.
@@ -39,6 +46,8 @@ func run(ctx context.Context, d rehearsal.Database, c Container) error {
 		return err
 	}
 	limit := startTime + time.Duration(d.Size/replayRate)*time.Second
+	proofLimit := proofTime + time.Duration(d.Size/loadRate)*time.Second
+	var seemedReady time.Time
 	for began := time.Now(); ; {
 		st, err := c.State(ctx)
 		switch {
@@ -50,13 +59,19 @@ func run(ctx context.Context, d rehearsal.Database, c Container) error {
 			return notReady(ctx, d, c, fmt.Sprintf("it ended with exit code %d before it was ready", st.ExitCode))
 		}
 		err = p.ready(ctx)
-		if !errors.Is(err, errNotYet) {
+		if errors.Is(err, errUnproven) && seemedReady.IsZero() {
+			seemedReady = time.Now()
+		}
+		switch {
+		case errors.Is(err, errUnproven):
+			if time.Since(seemedReady) > proofLimit {
+				return err
+			}
+		case !errors.Is(err, errNotYet):
 			return err
-		}
-		if time.Since(began) > limit && errors.Is(err, errUnhealthy) {
+		case time.Since(began) > limit && errors.Is(err, errUnhealthy):
 			return fmt.Errorf("after %s it was %v, perhaps for lack of a network", limit, err)
-		}
-		if time.Since(began) > limit {
+		case time.Since(began) > limit:
 			return notReady(ctx, d, c, fmt.Sprintf("after %s it was %v", limit, err))
 		}
 		if err := ctxtime.Sleep(ctx, max(pollEvery, min(time.Since(began)/10, retryEvery))); err != nil {
@@ -141,11 +156,33 @@ type otherProbe struct {
 	loadedLine string
 }
 
-// listens exits with 0 if a TCP socket listens, with 1 if none does, and otherwise fails, too.
+// listens exits with 0 if a TCP socket listens, with 1 if none does, and otherwise fails, too. It ignores Erlang's
+// ports 4369 and 25672, which RabbitMQ opens before it reads its files.
 var listens = []string{"sh", "-c", `for f in /proc/net/tcp /proc/net/tcp6; do [ -r $f ] || continue
-while read -r _ _ _ state _; do [ "$state" = 0A ] && exit 0; done <$f; done; exit 1`}
+while read -r _ address _ state _; do
+case "$address $state" in *:1111\ 0A|*:6448\ 0A) ;; *\ 0A) exit 0 ;; esac
+done <$f; done; exit 1`}
+
+// hasKeys exits with 0 if Redis or Valkey has loaded its files, and has keys. Without a network, these can only come
+// from the files. It tries the usual variables with a password.
+var hasKeys = []string{"sh", "-c", `cli=$(command -v redis-cli || command -v valkey-cli) || exit 1
+for password in "$REDISCLI_AUTH" "$REDIS_PASSWORD" "$VALKEY_PASSWORD"; do
+case $(REDISCLI_AUTH=$password "$cli" info 2>/dev/null) in *[!_]loading:0*:keys=*) exit 0 ;; esac; done; exit 1`}
+
+// hasLoaded reports whether Redis or Valkey says that it serves the restored files, in its output or when it is asked.
+func (p *otherProbe) hasLoaded(ctx context.Context) bool {
+	output := p.c.Output(ctx)
+	if strings.Contains(output, p.loadedLine) && strings.Contains(strings.ToLower(output), "ready to accept") {
+		return true
+	}
+	return p.c.Exec(ctx, hasKeys) == nil
+}
 
 func (p *otherProbe) ready(ctx context.Context) error {
+	if p.loadedLine != "" && p.hasLoaded(ctx) {
+		return nil
+	}
+
 	hasCheck, err := p.c.Check(ctx)
 	if err != nil && p.c.Exec(ctx, listens) == nil {
 		return errUnhealthy
@@ -158,15 +195,6 @@ func (p *otherProbe) ready(ctx context.Context) error {
 		}
 		return fmt.Errorf("%w: it listens on no port", errNotYet)
 	}
-	if p.loadedLine != "" {
-		output := p.c.Output(ctx)
-		if strings.Contains(output, p.loadedLine) {
-			return nil
-		}
-		if !hasCheck && !strings.Contains(output, "Ready to accept") { // it listens while it loads
-			return errNotYet
-		}
-	}
 	// A server on the restored files changes some of them. One that has initialized another directory changes none, and
 	// one that has emptied this directory leaves none.
 	var changed, same int
@@ -178,8 +206,7 @@ func (p *otherProbe) ready(ctx context.Context) error {
 		}
 	}
 	if changed == 0 || same == 0 {
-		return errors.New("it became ready, but nothing shows that it uses the restored files: check that it keeps " +
-			"its data in this volume")
+		return errUnproven
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,8 +44,10 @@ type node struct {
 	output  string
 	health  error
 	port    error // of the test for a listening socket
-	mounts  []mount.Mount
-	left    []string // what exists in the engine
+	// unchecked is set without a health check, and answers if Redis shows its keys when it is asked.
+	unchecked, answers bool
+	mounts             []mount.Mount
+	left               []string // what exists in the engine
 }
 
 func newNode(onStart func(*node)) *node {
@@ -97,9 +100,18 @@ func (n *node) Close() error {
 }
 
 func (n *node) State(context.Context) (*container.State, error) { return &n.state, nil }
-func (n *node) Check(context.Context) (bool, error)             { return true, n.health }
-func (n *node) Exec(context.Context, []string) error            { return n.port }
+func (n *node) Check(context.Context) (bool, error)             { return !n.unchecked, n.health }
 func (n *node) Output(context.Context) string                   { return n.output }
+
+func (n *node) Exec(_ context.Context, command []string) error {
+	switch {
+	case !slices.Equal(command, hasKeys):
+		return n.port
+	case n.answers:
+		return nil
+	}
+	return errors.New("exit code 1")
+}
 
 func (n *node) Read(_ context.Context, path string) ([]byte, error) {
 	return []byte(n.files[path]), nil
@@ -116,6 +128,7 @@ func becomesReady(n *node) { n.files[pidFile] = pid("200", "ready   ") }
 
 func TestStart(t *testing.T) {
 	other := func(n *node) { n.d.Postgres = "" }
+	redis := func(n *node) { other(n); n.d.Task.Spec.ContainerSpec.Image = "redis:7" }
 	ends := func(n *node) { n.state, n.output = container.State{ExitCode: 1}, "PANIC: no checkpoint" }
 	for name, c := range map[string]struct {
 		before, onStart   func(*node)
@@ -145,8 +158,13 @@ func TestStart(t *testing.T) {
 			declined: "for lack of a network"},
 		"other, hangs": {before: other, failure: "its health check fails with exit code 1",
 			onStart: func(n *node) { n.health, n.port = errors.New("exit code 1"), errors.New("exit code 1") }},
-		"redis": {before: func(n *node) { other(n); n.d.Task.Spec.ContainerSpec.Image = "redis:7" },
-			onStart: func(n *node) { n.output = "* DB loaded from disk: 0.001 seconds" }},
+		"redis": {before: redis,
+			onStart: func(n *node) { n.output = "* DB loaded from disk: 0.001 seconds\n* Ready to accept" }},
+		"redis, silent":           {before: redis, onStart: func(n *node) { n.answers = true }},
+		"redis, silent, no check": {before: redis, onStart: func(n *node) { n.answers, n.unchecked = true, true }},
+		"redis, silent, no check, a secret password": {before: redis, onStart: func(n *node) { n.unchecked = true },
+			declined: "nothing shows"},
+		"redis, damaged": {before: redis, onStart: ends, failure: "exit code 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Test(t, func(t *testing.T) {
