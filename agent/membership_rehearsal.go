@@ -46,6 +46,7 @@ func (m *membership) newVerifier() *backups.Verifier {
 			dial := func(ctx context.Context) (net.Conn, error) { return m.nodes.DialNode(ctx, node) }
 			return scratch.Send(ctx, dial, d, fill)
 		},
-		Logger: m.settings.Logger.With("component", "backups"),
+		ImageGaps: m.imageUpkeep.backupGaps,
+		Logger:    m.settings.Logger.With("component", "backups"),
 	}
 }

@@ -104,7 +104,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, budgetProblems(nodes, services, stats.Nodes)...)
 	found = append(found, backupProblems(nodes, stats, now)...)
 	found = append(found, rehearsalProblems(stats.Verification, now)...)
-	found = append(found, gapProblems(services, stats)...)
+	found = append(found, gapProblems(stats)...)
 	found = append(found, deployProblems(stats)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -27,8 +28,10 @@ type Rehearsal struct {
 	Began   time.Time `json:"Began"`
 	Seconds float64   `json:"Seconds"`
 	Parts   []Part    `json:"Parts"`
-	// Omitted names the volumes and built images that the backups leave out.
-	Omitted []string `json:"Omitted,omitempty"`
+	// Omitted names the volumes, paths and built images that the backups lack, and Gaps says why. Those that belong in
+	// the backup are also the failures of a PartData.
+	Omitted []string          `json:"Omitted,omitempty"`
+	Gaps    []state.BackupGap `json:"Gaps,omitempty"`
 }
 
 // The values of Part.Kind.
@@ -36,6 +39,7 @@ const (
 	PartState   = "state"
 	PartImages  = "images"
 	PartVolumes = "volumes"
+	PartData    = "data" // what belongs in the backup and is missing; there is such a part only if it has failed
 )
 
 // The values of Part.Result.
@@ -71,6 +75,9 @@ type Part struct {
 
 // Title names the part in a sentence.
 func (p Part) Title() string {
+	if p.Kind == PartVolumes && strings.HasPrefix(p.Name, "/") {
+		return "path " + p.Name
+	}
 	if p.Kind == PartVolumes {
 		return "volume " + p.Name
 	}

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -41,6 +39,9 @@ type Database struct {
 	verdict Outcome
 	// subpaths has, by target, the part of a seed that is mounted there.
 	subpaths map[string]string
+	// restored are the Mounts with their snapshots, and home is the one with the database's files.
+	restored []restored
+	home     restored
 }
 
 // Service returns the name of the database's service.
@@ -60,11 +61,8 @@ type Outcome struct {
 	Declined string `json:"Declined,omitempty"`
 }
 
-// witnessCount is how many of the oldest, and of the newest files are Witnesses.
-const witnessCount = 16
-
-// databases returns the databases of a set. If several services mount a database's volume, as one that dumps it does,
-// the likeliest server counts.
+// databases returns the databases that keep their files in a set, whose snapshots are in. If several services mount a
+// database's volume, as one that dumps it does, the likeliest server counts.
 func (r *run) databases(ctx context.Context, s *state.VolumeSet, in *snapshot.Inspection) (all []Database, _ error) {
 	var candidates []Database
 	for _, user := range s.Users {
@@ -72,46 +70,54 @@ func (r *run) databases(ctx context.Context, s *state.VolumeSet, in *snapshot.In
 		if service == nil || service.Mode().Job() || service.Spec.TaskTemplate.ContainerSpec == nil {
 			continue
 		}
-		if d := r.describe(s, service, user.Slot, &in.Headers[0]); d.isRecognized() {
-			d.Size = in.Headers[0].Size + in.WALSize
+		if d := r.describe(s, service, user.Slot); d.mayKeepFilesIn(s) {
+			r.inspected[s.ID] = in
+			r.openMounts(ctx, &d)
 			candidates = append(candidates, d)
 		}
 	}
 	slices.SortStableFunc(candidates, func(a, b Database) int { return cmp.Compare(b.likelihood(), a.likelihood()) })
+
 	taken := map[string]bool{}
 	for _, d := range candidates {
-		if taken[d.dataMount().Source] {
-			continue
-		}
-		if err := d.findData(ctx, in); err != nil {
+		if err := d.findData(ctx); err != nil {
 			return nil, err
 		}
-		if d.isClient() {
+		if d.home.in != in || taken[d.home.root()] || d.isClient() {
 			continue
 		}
-		for _, m := range d.Mounts {
-			taken[m.Source] = true
+
+		d.setMounts()
+		r.addContents(&d)
+		d.cutSeeds()
+		logNotices(d.spec())
+
+		for _, m := range d.restored {
+			taken[m.root()] = true
 		}
 		all = append(all, d)
 	}
+
 	return all, nil
 }
 
 func (d *Database) spec() *swarm.ContainerSpec { return d.Task.Spec.ContainerSpec }
 
-// dataMount returns the restored mount that most likely has the data. It is zero if the service can write to none.
-func (d *Database) dataMount() (found mount.Mount) {
-	for _, m := range d.Mounts {
-		if !m.ReadOnly && (found.Source == "" || database.IsDataDir(m.Target)) {
+// dataMount returns the restored mount that most likely has the data. It is zero if all have only settings.
+func (d *Database) dataMount() (found restored) {
+	for _, m := range d.restored {
+		if m.role > found.role {
 			found = m
 		}
 	}
 	return found
 }
 
-func (d *Database) isRecognized() bool {
-	data := d.dataMount()
-	return data.Source != "" && (database.IsServer(d.spec().Image) || database.IsDataDir(data.Target))
+// mayKeepFilesIn reports whether the service is a recognized database that can write to a volume of a set.
+func (d *Database) mayKeepFilesIn(s *state.VolumeSet) bool {
+	isRecognized := database.IsServer(d.spec().Image) || d.dataMount().role == roleDataDir
+	writes := func(m restored) bool { return m.set.ID == s.ID && !m.ReadOnly }
+	return isRecognized && slices.ContainsFunc(d.restored, writes)
 }
 
 // isClient reports whether the service only uses the tools in a server's image, as one that writes dumps to a volume
@@ -147,63 +153,24 @@ func (d *Database) likelihood() (n int) {
 	return n
 }
 
-// describe returns a slot of a service as a Database, whether or not it is one.
-func (r *run) describe(s *state.VolumeSet, service *state.Service, slot int, h *snapshot.Header) Database {
+// describe returns a slot of a service as a Database, whether or not it is one. Its spec still has all mounts.
+func (r *run) describe(s *state.VolumeSet, service *state.Service, slot int) Database {
 	spec := service.Clone().Spec.TaskTemplate
 	spec.Networks = nil
 	d := Database{Set: s.ID, Contents: map[string]Content{}, subpaths: map[string]string{}, Task: state.AssignedTask{
 		Task: state.Task{ServiceID: service.ID, ServiceName: service.Spec.Name, Slot: slot},
 		Spec: spec, ServiceLabels: service.Spec.Labels, RegistryAuth: service.RegistryAuth,
 	}}
-	placeholders := state.NewPlaceholders(&d.Task.Task, service.Spec.Labels, "", swarm.Platform{})
+
+	var machine swarm.NodeDescription
 	if holder := r.saved.Node(s.Holder); holder != nil {
 		d.Task.Task.NodeID = holder.ID
-		placeholders = state.NewPlaceholders(&d.Task.Task, service.Spec.Labels, holder.Description.Hostname,
-			holder.Description.Platform)
-		for _, p := range holder.Paths {
-			if p.KeptFor(&service.Spec) && p.Slot == slot && h.Has(p.Volume) {
-				d.Mounts = append(d.Mounts, mount.Mount{Type: mount.TypeVolume, Source: p.Volume, Target: p.Path})
-			}
-		}
+		machine = holder.Description
 	}
-	d.sortMounts(placeholders, h)
-	r.addContents(&d)
-	d.cutSeeds()
+
+	placeholders := state.NewPlaceholders(&d.Task.Task, service.Spec.Labels, machine.Hostname, machine.Platform)
+	d.restored = r.locate(s, service, slot, placeholders)
 	return d
-}
-
-// unneeded matches the targets of mounts without which a database that has its data starts all the same.
-var unneeded = regexp.MustCompile(`^/(etc/(localtime|timezone)|docker-entrypoint-initdb\.d(/.*)?|dev/shm)$`)
-
-// sortMounts takes every mount that could reach the node or a volume of production out of the spec.
-func (d *Database) sortMounts(placeholders state.Placeholders, h *snapshot.Header) {
-	c := d.spec()
-	var inMemory []mount.Mount
-	for _, m := range c.Mounts {
-		target := path.Clean(m.Target)
-		source, _ := placeholders.Expand(m.Source) // no snapshot has a volume with a malformed name
-		isRestored := m.Type == mount.TypeVolume && h.Has(source)
-		seed := state.SeedOf(c, m)
-		switch {
-		case m.Type == mount.TypeTmpfs:
-			inMemory = append(inMemory, m)
-		case m.Type == mount.TypeVolume && m.Source == "": // a kept volume, or one that starts empty
-		case seed != nil && (!isRestored || state.IsSeededFile(m)):
-			d.mountSeed(seed, m)
-		case isRestored:
-			restored := mount.Mount{Type: mount.TypeVolume, Source: source, Target: target, ReadOnly: m.ReadOnly}
-			if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" {
-				restored.VolumeOptions = &mount.VolumeOptions{Subpath: m.VolumeOptions.Subpath}
-			}
-			d.Mounts = append(d.Mounts, restored)
-		case !unneeded.MatchString(target):
-			d.Omitted = append(d.Omitted, target)
-		}
-	}
-	c.Mounts = inMemory
-	c.Secrets = slices.DeleteFunc(c.Secrets, func(r *swarm.SecretReference) bool {
-		return state.IsSeed(r) || (state.IsArchive(r) && unneeded.MatchString(r.File.Name))
-	})
 }
 
 // addContents takes the secrets and configs from the backup.
@@ -225,59 +192,4 @@ func (r *run) addContents(d *Database) {
 			d.Contents[ref.ConfigID] = Content{config.Spec.Data, config.Spec.Templating != nil}
 		}
 	}
-}
-
-// writablePath returns where the container can write to a path of the snapshot, or "".
-func (d *Database) writablePath(entry string) string {
-	for _, m := range d.Mounts {
-		root := m.Source
-		if m.VolumeOptions != nil {
-			root = path.Join(root, m.VolumeOptions.Subpath)
-		}
-		if !m.ReadOnly && snapshot.Within(entry, root) {
-			return path.Join(m.Target, entry[len(root):])
-		}
-	}
-	return ""
-}
-
-type file struct {
-	path    string
-	changed time.Time
-}
-
-// findData looks for the database's files in the snapshot. A server without them would initialize a new database.
-func (d *Database) findData(ctx context.Context, in *snapshot.Inspection) error {
-	var files []file // the oldest and the newest, in order
-	var control file
-	err := in.List(ctx, func(e *snapshot.Entry) {
-		f := file{d.writablePath(e.Path), e.ModTime}
-		if f.path == "" || e.Type != snapshot.File || e.Size == 0 || strings.HasSuffix(f.path, ".log") {
-			return
-		}
-		if strings.HasSuffix(f.path, "/global/pg_control") && (control.path == "" || f.changed.After(control.changed)) {
-			control = f // an upgrade leaves the old directory beside the new one
-		}
-		i, _ := slices.BinarySearchFunc(files, f, func(a, b file) int { return a.changed.Compare(b.changed) })
-		files = slices.Insert(files, i, f)
-		if len(files) > 2*witnessCount {
-			files = slices.Delete(files, witnessCount, witnessCount+1)
-		}
-	})
-	target := d.dataMount().Target
-	lacksData := len(files) == 0 || snapshot.Within(target, "/var/lib/postgresql")
-	switch {
-	case control.path != "":
-		d.Postgres = path.Dir(path.Dir(control.path))
-	case lacksData && database.IsDataDir(target):
-		d.verdict = Outcome{Failure: fmt.Sprintf("snapshot %s has no database in %s, so the server would start with "+
-			"an empty one; check that it keeps its data there", in.Headers[0].ID, target)}
-	case len(files) == 0:
-		d.verdict = Outcome{Declined: "its volume has no files yet, so the server would start with an empty database"}
-	default:
-		for _, f := range files {
-			d.Witnesses = append(d.Witnesses, f.path)
-		}
-	}
-	return err
 }

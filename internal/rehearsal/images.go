@@ -16,6 +16,7 @@ import (
 // checkImages reads all layers of the images that the backup names.
 func (r *run) checkImages(ctx context.Context, p *ownapi.Part) {
 	images, err := r.store.Images(ctx, r.backup)
+	r.stopIfBusy(err)
 	if err != nil {
 		fail(p, remedyState, "%v", err)
 		return
@@ -29,6 +30,7 @@ func (r *run) checkImages(ctx context.Context, p *ownapi.Part) {
 				p.Bytes += l.Size
 			}
 		}
+		r.stopIfBusy(err)
 		remedy := remedyStore
 		switch {
 		case err == nil:
@@ -42,19 +44,33 @@ func (r *run) checkImages(ctx context.Context, p *ownapi.Part) {
 	}
 }
 
-// unsavedImages returns the built images and the large project paths of services that the backup leaves out.
-func (r *run) unsavedImages() (names []string) {
-	var saved map[string]state.BackupImage
-	if b := r.saved.Cluster().Backups; b != nil {
-		saved = b.NamedImages
+// namedImages returns the images that the backups of a state should have.
+func namedImages(v state.View) map[string]state.BackupImage {
+	if b := v.Cluster().Backups; b != nil {
+		return b.NamedImages
 	}
+	return nil
+}
+
+// unsavedImages returns the built images and the large project paths of services that the backup does not name.
+func (r *run) unsavedImages() (gaps []state.BackupGap) {
+	saved := namedImages(r.saved)
+	b := r.saved.Cluster().Backups
+
+	add := func(cause state.GapCause, name, service string) {
+		g := state.BackupGap{Cause: cause, Name: name, Service: service, Pending: b != nil && b.Images}
+		if !slices.ContainsFunc(gaps, func(other state.BackupGap) bool { return isSameData(g, other) }) {
+			gaps = append(gaps, g)
+		}
+	}
+
 	for _, s := range r.saved.Services() {
 		c := s.Spec.TaskTemplate.ContainerSpec
 		if c == nil || s.PendingDelete {
 			continue
 		}
 		if saved[c.Image].ID == "" && r.saved.ServiceImage(c.Image).OnlyInSwarm(c.Image) {
-			names = append(names, "image "+c.Image)
+			add(state.GapImage, c.Image, s.Spec.Name)
 		}
 		for _, ref := range c.Secrets {
 			secret := r.saved.Secret(ref.SecretID)
@@ -62,10 +78,10 @@ func (r *run) unsavedImages() (names []string) {
 				continue
 			}
 			if image := secret.Spec.Labels[checkout.LabelImage]; image != "" && saved[image].ID == "" {
-				names = append(names, "the files of "+s.Spec.Name+" at "+ref.File.Name)
+				add(state.GapFiles, ref.File.Name, s.Spec.Name)
 			}
 		}
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+
+	return gaps
 }

@@ -1,13 +1,19 @@
 // Package rehearsal is `backup --verify`: it finds out whether a recovery from an off-site store would work. It opens
 // the newest backup of the swarm's state, and takes everything else from that: the sets, their stores, and the specs
-// and secrets of their databases. It writes nothing, and runs nothing concurrently.
+// and secrets of their databases. It passes only if the backups have all of each service's own data (state.DataOf). It
+// writes nothing, and runs nothing concurrently.
 //
 // Starting a database is left to Config.Start, which the leader passes to a node (agent/internal/volume/scratch).
 //
 //	rehearsal.go  the run, and the swarm's state
+//	arrival.go    waiting for data that is on its way to the store
+//	gaps.go       what the backups lack, and whether it belongs in them
 //	images.go     the images that a backup names
 //	volumes.go    a set of volumes
 //	database.go   which databases a set has, and what a node needs to start one
+//	mounts.go     which snapshots have a database's volumes and paths
+//	files.go      where in them its files are
+//	start.go      sending them to a node, and the outcome
 package rehearsal
 
 import (
@@ -18,11 +24,9 @@ import (
 	"io"
 	"io/fs"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/backup"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -36,24 +40,22 @@ const (
 		"--images`"
 )
 
-// stateLag is how long the leader may take to back up a change of the state.
-const stateLag = 30 * time.Second
-
 // Config describes a rehearsal.
 type Config struct {
 	// Store is the content of the file that describes the off-site store.
 	Store []byte
 	// Open decrypts a backup of the state.
 	Open func(*secrets.Archive) (io.Reader, error)
-	// Live is the state of the running swarm from before the rehearsal, or nil. It says only what the store should
-	// have, because the store cannot show that its newest object has been deleted.
-	Live *state.View
+	// Live returns the state of the running swarm, and is nil without one. It says only what the store should have,
+	// because the store cannot show that its newest object has been deleted.
+	Live func() state.View
 	// Start starts a database on the volumes that fill sends. It may return without calling fill. If it is nil,
 	// databases are only read.
 	Start func(ctx context.Context, d Database, fill Fill) Outcome
-	// Gaps returns the volumes of a state that have no off-site backup, as the scheduler finds them.
-	Gaps func(state.View) []state.BackupGap
-	// Progress is told what is checked next.
+	// Gaps returns the volumes and paths of a state that have no off-site backup, as the scheduler finds them.
+	// ImageGaps returns the images, and is needed only with Live.
+	Gaps, ImageGaps func(state.View) []state.BackupGap
+	// Progress is told what is checked next, and what the rehearsal waits for. It is called on any goroutine.
 	Progress func(string)
 }
 
@@ -66,6 +68,12 @@ type run struct {
 	// saved is the state in backup.
 	backup snapshot.Backup
 	saved  state.View
+	// live is the state of the running swarm from before the checks, or nil.
+	live *state.View
+	// inspected has the sets with mounts of databases, by ID. The check of another set may need them, too.
+	inspected map[string]*snapshot.Inspection
+	// stop ends the rehearsal without a result.
+	stop context.CancelCauseFunc
 }
 
 // Run rehearses a recovery. What is wrong with the backups is in the report, so an error means that there is none.
@@ -74,10 +82,20 @@ func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
 	if err != nil {
 		return ownapi.Rehearsal{}, fmt.Errorf("the off-site store: %w", err)
 	}
-	r := &run{Config: cfg, store: store}
+
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	ctx = snapshot.WithPatience(ctx, func(err error) { cfg.Progress("The store is busy: " + err.Error()) })
+
+	r := &run{Config: cfg, store: store, stop: stop, inspected: map[string]*snapshot.Inspection{}}
 	began := time.Now()
 	report := ownapi.Rehearsal{Store: store.String(), Began: began.UTC().Truncate(time.Second)}
+	r.awaitArrivals(ctx)
+
 	check := func(p ownapi.Part, do func(*ownapi.Part)) {
+		if ctx.Err() != nil {
+			return
+		}
 		r.Progress("Checking " + p.Title())
 		began := time.Now()
 		p.Result = ownapi.PartRead
@@ -88,20 +106,19 @@ func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
 		}
 		report.Parts = append(report.Parts, p)
 	}
+
 	var opened bool
 	check(ownapi.Part{Kind: ownapi.PartState}, func(p *ownapi.Part) { opened = r.checkCurrentState(ctx, p) })
 	if opened {
 		if b := r.saved.Cluster().Backups; b != nil && b.Images {
 			check(ownapi.Part{Kind: ownapi.PartImages}, func(p *ownapi.Part) { r.checkImages(ctx, p) })
 		}
-		report.Omitted = r.unsavedImages()
-		for _, s := range r.sets() {
-			check(ownapi.Part{Kind: ownapi.PartVolumes, Name: s.Name()}, func(p *ownapi.Part) { r.checkSet(ctx, s, p) })
+		for _, s := range offSiteSets(r.saved) {
+			check(partOf(r.saved, s), func(p *ownapi.Part) { r.checkSet(ctx, s, p) })
 		}
-		for _, g := range r.Gaps(r.saved) {
-			report.Omitted = append(report.Omitted, "volume "+g.Name)
-		}
+		r.reportGaps(&report)
 	}
+
 	report.Passed = report.FirstFailed() == nil
 	report.Seconds = seconds(time.Since(began))
 	return report, context.Cause(ctx)
@@ -117,30 +134,19 @@ func fail(p *ownapi.Part, remedy, format string, args ...any) {
 	p.Failures = append(p.Failures, fmt.Sprintf(format, args...))
 }
 
-// checkCurrentState is checkState that waits for a backup with all sets of the running swarm. Otherwise a rehearsal
-// right after a deploy, or with a stale backup, would pass without their volumes.
-func (r *run) checkCurrentState(ctx context.Context, p *ownapi.Part) (opened bool) {
-	fresh := *p
-	for began := time.Now(); ; *p = fresh {
-		opened = r.checkState(ctx, p)
-		if !opened || p.Result == ownapi.PartFailed {
-			return opened
-		}
-		unknown := r.unknownSets()
-		if len(unknown) == 0 {
-			return true
-		}
-		if time.Since(began) > stateLag || ctxtime.Sleep(ctx, stateLag/15) != nil {
-			fail(p, "see `meshswarm status` for why there is no newer one", "the newest backup, %s, does not know "+
-				"that the store has %s", p.ID, strings.Join(unknown, ", "))
-			return true
-		}
+// stopIfBusy ends the rehearsal if an error comes from a store that has stayed busy, which says nothing about the
+// backups. err may be nil.
+func (r *run) stopIfBusy(err error) {
+	if snapshot.IsBusy(err) {
+		r.stop(fmt.Errorf("the rehearsal has no result, because the store is busy or does not answer: %w; try again "+
+			"later", err))
 	}
 }
 
 // checkState reads all backups of the swarm, and opens the newest that is intact. It reports whether there is one.
 func (r *run) checkState(ctx context.Context, p *ownapi.Part) (opened bool) {
 	all, err := r.backups(ctx, p)
+	r.stopIfBusy(err)
 	if err != nil {
 		fail(p, remedyStore, "list the backups: %v", err)
 		return false
@@ -149,13 +155,14 @@ func (r *run) checkState(ctx context.Context, p *ownapi.Part) (opened bool) {
 		fail(p, remedyState, "%s has no backup of the swarm's state", r.store)
 		return false
 	}
-	if r.Live != nil {
-		if last := r.Live.Cluster().Backups.Last; all[0].Time.Before(last) {
+	if r.live != nil && r.live.Cluster().Backups != nil {
+		if last := r.live.Cluster().Backups.Last; all[0].Time.Before(last) {
 			fail(p, remedyState, "the backup of %s is missing", stamp(last))
 		}
 	}
 	for i, b := range all {
 		data, err := r.store.ReadBackup(ctx, b)
+		r.stopIfBusy(err)
 		if err == nil && !opened {
 			if err := r.open(data); err != nil {
 				fail(p, "use the passphrase or key that the backups were set up with, or "+remedyState,
@@ -178,8 +185,8 @@ func (r *run) checkState(ctx context.Context, p *ownapi.Part) (opened bool) {
 
 // backups lists the backups of the running swarm, or else those of the swarm with the newest one.
 func (r *run) backups(ctx context.Context, p *ownapi.Part) ([]snapshot.Backup, error) {
-	if r.Live != nil {
-		return r.store.BackupsOf(ctx, r.Live.Cluster().ID)
+	if r.live != nil {
+		return r.store.BackupsOf(ctx, r.live.Cluster().ID)
 	}
 	all, err := r.store.Backups(ctx)
 	own := slices.DeleteFunc(slices.Clone(all), func(b snapshot.Backup) bool { return b.Swarm != all[0].Swarm })

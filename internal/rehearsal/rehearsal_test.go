@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,6 +44,16 @@ func check(err error) {
 	}
 }
 
+var firstRehearsal sync.Once
+
+// inBubble runs a test on a virtual clock. The compressors that all tests share must be created outside of it.
+func inBubble(t *testing.T, test func(*testing.T)) {
+	firstRehearsal.Do(func() { newWorld(t).history().verify() })
+	bubbletest.Test(t, test)
+}
+
+func noGaps(state.View) []state.BackupGap { return nil }
+
 // world is a swarm with one database, and the directory with its backups.
 type world struct {
 	*testing.T
@@ -59,6 +70,8 @@ type world struct {
 	next        int64
 	walEnd      time.Time
 	started     []Database
+	others      []state.Object    // in the swarm's state
+	labels      map[string]string // of the service
 }
 
 func newWorld(t *testing.T) *world {
@@ -70,7 +83,7 @@ func newWorld(t *testing.T) *world {
 	w.policyStore = state.SwarmStore
 	w.Config = Config{
 		Store: []byte(snapshottest.Key + "directory=" + w.dir), Progress: func(string) {},
-		Gaps: func(state.View) []state.BackupGap { return nil },
+		Gaps: noGaps, ImageGaps: noGaps,
 		Open: func(a *secrets.Archive) (io.Reader, error) { return a.OpenWith(archiveKey.Key) },
 		Start: func(_ context.Context, d Database, fill func(snapshot.Sink) error) Outcome {
 			w.started = append(w.started, d)
@@ -129,16 +142,17 @@ func (w *world) backUp() {
 	service := &state.Service{ID: "db"}
 	service.Spec.Name, service.Spec.TaskTemplate.ContainerSpec = "db", w.spec
 	service.Spec.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "host"}}
+	service.Spec.Labels = w.labels
 	secret := &state.Secret{ID: "pw"}
 	secret.Spec.Name, secret.Spec.Data = "pw", []byte("secret")
 	backups := &state.Backups{Volumes: true, Images: true, BackupStatus: state.BackupStatus{Last: w.now}}
-	view := state.New().View().With([]state.Object{
+	view := state.New().View().With(append([]state.Object{
 		&state.Cluster{ID: "swarm", Level: state.Level, Backups: backups}, service, secret,
 		&state.VolumeSet{ID: "set", Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db", Slot: 1}},
-			Policy: state.CopyPolicy{OffSite: w.policyStore},
+			Holder: "node", Policy: state.CopyPolicy{OffSite: w.policyStore},
 			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: w.newest.ID, Taken: w.newest.Time,
 				Following: true, WAL: w.walEnd}}},
-	})
+	}, w.others...))
 	var data bytes.Buffer
 	out := must(secrets.NewArchive(&data, archiveKey, backup.Header{SwarmID: "swarm"}))
 	check(view.Snapshot(out))
@@ -148,7 +162,7 @@ func (w *world) backUp() {
 	if w.Live == nil {
 		w.upload(image)
 	}
-	w.Live = &view
+	w.Live = func() state.View { return view }
 }
 
 // upload uploads an image with one layer.
@@ -320,7 +334,7 @@ func TestDamageIsNamed(t *testing.T) {
 
 func TestStateThatLacksASet(t *testing.T) {
 	for _, catchesUp := range []bool{false, true} {
-		bubbletest.Test(t, func(t *testing.T) {
+		inBubble(t, func(t *testing.T) {
 			w := newWorld(t)
 			w.snapshot()
 			w.backUp()

@@ -11,7 +11,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -48,7 +47,7 @@ func TestSeedsFollowSubpaths(t *testing.T) {
 				{SecretID: "seed", File: &swarm.SecretReferenceFileTarget{Name: "/conf", Mode: state.SeedMode}},
 			},
 		}
-		d.sortMounts(state.Placeholders{}, &snapshot.Header{})
+		d.setMounts()
 		d.cutSeeds()
 		var got []string
 		for _, target := range d.Omitted {

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
 	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -66,6 +67,8 @@ func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) e
 	case !backup.ValidRequest(s.Key) || len(s.Store)+len(s.Key) > maxBackupSetting:
 		return apierr.Invalid("no key for the backups, or the request is too large")
 	}
+	ctx, stop := backups.Patiently(ctx)
+	defer stop()
 	if _, err := store.Backups(ctx); err != nil {
 		return apierr.Conflict("the leader cannot use the off-site store: %w", err)
 	}

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -19,7 +20,11 @@ const walLag = time.Minute
 
 // statusBackup is what the loss of all machines would cost some volumes of a set. Durations are in seconds.
 type statusBackup struct {
+	// Volumes are names of volumes, or paths. Node is set if they are those of one node, and others may have their own.
 	Volumes []string
+	Node    string
+	// LeftOut says why they are not in the backup.
+	LeftOut string
 	// Loss is the longest time whose writes the off-site store may lack. It is nil if the store has nothing.
 	Loss *int64
 	// Every is the time between two uploads, and 0 if there are none. WAL is set if they are of PostgreSQL's WAL.
@@ -32,10 +37,11 @@ type statusBackup struct {
 	sentWAL bool
 }
 
-// statusBackups lists the sets that services use, unless no set at all goes to an off-site store.
+// statusBackups lists the sets that services use and what is in no backup, unless nothing goes to an off-site store.
 func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []statusBackup {
 	out, sets := []statusBackup{}, stats.VolumeSets
-	if !slices.ContainsFunc(sets, func(s *state.VolumeSet) bool { return s.Policy.OffSite != "" }) {
+	goesOffSite := func(s *state.VolumeSet) bool { return s.Policy.OffSite != "" }
+	if stats.Backups == nil && !slices.ContainsFunc(sets, goesOffSite) {
 		return out
 	}
 	for _, s := range sets {
@@ -50,6 +56,9 @@ func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []stat
 		c.Following = c.Following && holderRuns && c.Err == ""
 		add := func(volumes []string) {
 			b := backupOf(s, volumes, c, now)
+			if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == s.Holder }); s.InPlace && i >= 0 {
+				b.Node = cmp.Or(nodes[i].Description.Hostname, s.Holder)
+			}
 			b.MayBeNewer = !s.HasFinal(state.OffSite) && health.StoreMayBeNewer(s, nodes)
 			if !stats.Restored.IsZero() { // the swarm only reads the store
 				b.Every = 0
@@ -65,13 +74,40 @@ func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []stat
 		c.Following, c.WAL = false, time.Time{} // the WAL does nothing for the set's other volumes
 		add(others)
 	}
-	sortNaturally(out, func(b statusBackup) string { return b.Volumes[0] })
+	out = withGaps(out, stats.BackupGaps)
+	sortNaturally(out, func(b statusBackup) string { return b.Volumes[0] + " " + b.Node })
 	return out
+}
+
+// withGaps adds the volumes and paths that are in no backup. A replicated volume has its row already.
+func withGaps(backups []statusBackup, gaps []state.BackupGap) []statusBackup {
+	sets := len(backups)
+
+	for _, found := range gaps {
+		g := ownapi.Gap(found)
+		if g.IsImage() {
+			continue
+		}
+
+		hasIt := func(b statusBackup) bool { return b.Node == "" && b.Every == 0 && slices.Contains(b.Volumes, g.Name) }
+		if i := slices.IndexFunc(backups[:sets], hasIt); i >= 0 {
+			backups[i].LeftOut = g.Why()
+			continue
+		}
+
+		name := g.Name
+		if g.Cause == state.GapDropped {
+			name = g.Service + ":" + name
+		}
+		backups = append(backups, statusBackup{Volumes: []string{name}, Node: g.Node, LeftOut: g.Why()})
+	}
+
+	return backups
 }
 
 // backupOf describes volumes of a set that have the backup c in the off-site store.
 func backupOf(s *state.VolumeSet, volumes []string, c state.VolumeCopy, now time.Time) statusBackup {
-	b := statusBackup{Volumes: volumes, WAL: c.Following}
+	b := statusBackup{Volumes: ownapi.Members(s, volumes), WAL: c.Following}
 	b.sentWAL = !c.WAL.IsZero() || slices.Contains(volumes, s.Status.WAL)
 	if b.WAL {
 		b.Every = seconds(walLag)
@@ -111,6 +147,8 @@ func (b statusBackup) lossText() string {
 		return "unknown: the store may have newer data and WAL than this restored swarm knows of"
 	case b.MayBeNewer:
 		return "unknown: the store may have newer data than this restored swarm knows of"
+	case b.Loss == nil && b.LeftOut != "":
+		return "everything, because " + b.LeftOut
 	case b.Loss == nil:
 		return "everything"
 	case *b.Loss == 0:
@@ -136,7 +174,11 @@ func printBackups(table io.Writer, backups []statusBackup) {
 	fmt.Fprintln(table, "\nVOLUMES\tOFF-SITE UPLOADS\tLOSING ALL MACHINES NOW COSTS")
 	hasWAL, hasSlower := false, false
 	for _, b := range backups {
-		printCells(table, strings.Join(b.Volumes, ", "), b.uploadsText(), b.lossText())
+		names := strings.Join(b.Volumes, ", ")
+		if b.Node != "" {
+			names += " on " + b.Node
+		}
+		printCells(table, names, b.uploadsText(), b.lossText())
 		hasWAL = hasWAL || b.WAL
 		hasSlower = hasSlower || b.Every > seconds(walLag)
 	}

@@ -99,3 +99,46 @@ func TestCostAfterRestore(t *testing.T) {
 		}
 	}
 }
+
+func TestCostOfPathsAndGaps(t *testing.T) {
+	now := time.Now()
+	inPlace := func(holder, volume string, paths map[string]string) *state.VolumeSet {
+		return &state.VolumeSet{
+			InPlace: true, Holder: holder, Volumes: []string{volume}, Paths: paths, Policy: state.BackupPolicy(nil),
+			Users:  []state.VolumeUser{{Service: "app"}},
+			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: "a", Taken: now.Add(-5 * time.Minute)}},
+		}
+	}
+	nodes := []swarm.Node{
+		{ID: "1", Description: swarm.NodeDescription{Hostname: "n1"}},
+		{ID: "2", Description: swarm.NodeDescription{Hostname: "n2"}},
+	}
+	stats := ownapi.Stats{
+		VolumeSets: []*state.VolumeSet{
+			inPlace("2", "spool", nil), inPlace("1", "spool", nil),
+			inPlace("1", "p", map[string]string{"p": "/srv/db"}),
+			{Volumes: []string{"copied"}, Users: []state.VolumeUser{{Service: "app"}},
+				Policy: state.CopyPolicy{Copies: 1, Every: time.Minute}},
+		},
+		BackupGaps: []state.BackupGap{
+			{Cause: state.GapOptedOut, Name: "copied", Service: "app", Node: "n1"},
+			{Cause: state.GapMachine, Name: "/mnt/media", Service: "app", Node: "n1"},
+			{Cause: state.GapImage, Name: "shop_web", Service: "app"},
+		},
+	}
+
+	var out strings.Builder
+	printBackups(&out, statusBackups(nodes, stats, now))
+
+	const want = `
+VOLUMES | OFF-SITE UPLOADS | LOSING ALL MACHINES NOW COSTS
+/mnt/media on n1 | none | everything, because it is outside the project; 'x-backup: true' includes it
+/srv/db on n1 | every 1h | the last 5m
+copied | none | everything, because service app exempts it with 'x-backup: false'
+spool on n1 | every 1h | the last 5m
+spool on n2 | every 1h | the last 5m
+`
+	if diff := cmp.Diff(want, strings.NewReplacer("\t", " | ", "`", "'").Replace(out.String())); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -1,7 +1,6 @@
 package swarm
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -117,15 +115,16 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 	var uploaded []string
 	for _, s := range stats.VolumeSets {
 		if s.Policy.OffSite != "" {
-			uploaded = append(uploaded, s.Volumes...)
+			uploaded = append(uploaded, ownapi.Members(s, s.Volumes)...)
 		}
 	}
 	if included.Volumes {
-		fmt.Fprintln(p.Out, "The volumes of all present and future stacks are backed up, by default every hour. Their "+
-			"nodes also keep the\nsnapshots, which takes disk space. `x-backup: false` leaves a service out.")
+		fmt.Fprintln(p.Out, "The volumes and project paths of all services are backed up, by default every hour. "+
+			"Their nodes also keep the\nsnapshots, which takes disk space. `x-backup: false` leaves a service or a "+
+			"mount out.")
 	} else {
 		fmt.Fprintln(p.Out, "Volumes are backed up only if their service has x-copies.outside. `meshswarm backup "+
-			"--volumes` includes all stacks.")
+			"--volumes` includes all of them.")
 	}
 	if included.Images {
 		fmt.Fprintln(p.Out, "Built and loaded images and large project paths are uploaded after each deploy, each "+
@@ -139,24 +138,17 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm volume ls` shows their ages): %s\n",
 			health.OneLine(strings.Join(uploaded, ", ")))
 	}
-	services, unlisted := node.ServiceList(ctx, swarm.ServiceListOptions{})
-	if err := cmp.Or(err, unlisted); err != nil {
+	if err != nil {
 		fmt.Fprintf(p.Err, "WARNING: run `meshswarm status` to see what a recovery would lack: %v\n", err)
 	}
-	gaps := health.BackupGaps(services, stats)
-	if len(gaps) > 0 {
-		fmt.Fprintln(p.Out, "A recovery would lack:")
-	}
-	for _, g := range gaps {
-		fmt.Fprintf(p.Out, "  %s\n      %s\n", health.OneLine(g.Kind+" "+g.Name+" "+g.Text), health.OneLine(g.Command))
-	}
+	printGaps(p.Out, stats.BackupGaps)
 	if included.Volumes || len(uploaded) > 0 {
 		fmt.Fprint(p.Out, deletionWarning)
 	}
 }
 
 // isUploading reports whether a gap will close without the user's help.
-func isUploading(g state.BackupGap) bool { return g.Pending && g.Err == "" }
+func isUploading(g state.BackupGap) bool { return ownapi.Gap(g).IsArriving() }
 
 // settledStats returns the statistics once volume sets and images follow the new setting, or after planTime.
 func settledStats(ctx context.Context, node *client.Client) (ownapi.Stats, error) {
@@ -164,7 +156,7 @@ func settledStats(ctx context.Context, node *client.Client) (ownapi.Stats, error
 		stats, err := ownapi.New(node).Stats(ctx)
 		settled := err == nil
 		for _, g := range stats.BackupGaps {
-			settled = settled && g.Cause != state.GapNotYet && !isUploading(g)
+			settled = settled && !isUploading(g)
 		}
 		if settled || time.Since(began) > planTime || ctxtime.Sleep(ctx, planTime/20) != nil {
 			return stats, err

@@ -174,13 +174,14 @@ func printRehearsal(out io.Writer, r ownapi.Rehearsal) {
 		}
 	}
 	table.Flush()
-	if len(r.Omitted) > 0 {
+	if len(r.Omitted) > 0 && len(r.Gaps) == 0 { // a leader of the last release gives no reasons
 		details = append(details, "Not in the backup: "+strings.Join(r.Omitted, ", "))
 	}
 	fmt.Fprintln(out)
 	for _, line := range details {
 		fmt.Fprintln(out, output.OneLine(line))
 	}
+	printLeftOut(out, r.Gaps)
 	if r.Passed {
 		fmt.Fprintf(out, "The rehearsal of a recovery from %s has passed in %s.\n", r.Store, span(r.Seconds))
 	}

@@ -146,6 +146,11 @@ func (k *Keeper) save(ctx context.Context, v state.View, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	if c.Backups.Last.IsZero() { // a user waits for it; later backups are simply repeated
+		patient, stop := Patiently(ctx)
+		defer stop()
+		ctx = patient
+	}
 	var archive bytes.Buffer
 	if err := k.Write(v, c.Backups.Key, &archive); err != nil {
 		return err

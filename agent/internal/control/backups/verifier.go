@@ -42,8 +42,10 @@ var ErrNoBackups = apierr.Conflict("the swarm has no off-site backups: set them 
 // must be set.
 type Verifier struct {
 	// Start is rehearsal.Config.Start on a node.
-	Start  func(ctx context.Context, node string, d rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome
-	Logger *slog.Logger
+	Start func(ctx context.Context, node string, d rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome
+	// ImageGaps is rehearsal.Config.ImageGaps.
+	ImageGaps func(state.View) []state.BackupGap
+	Logger    *slog.Logger
 
 	busy sync.Mutex
 }
@@ -65,7 +67,13 @@ func (f *Verifier) Run(ctx context.Context, c Cluster) {
 }
 
 func isDue(c *state.Cluster, now time.Time) bool {
-	return c != nil && c.Backups != nil && c.Backups.Verification.Every > 0 && !now.Before(c.Backups.Verification.Due)
+	if c == nil || c.Backups == nil || c.Backups.Verification.Every == 0 {
+		return false
+	}
+
+	v := c.Backups.Verification
+	clockWasAhead := v.Due.Sub(now) > max(v.Every, repeatFirst)+settleTime
+	return clockWasAhead || !now.Before(v.Due)
 }
 
 // Verify rehearses a recovery, and records the outcome. It gives up when the manager no longer leads.
@@ -91,7 +99,7 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 	})
 	b := live.Cluster().Backups
 	report, err := rehearsal.Run(ctx, rehearsal.Config{
-		Store: b.Store, Live: &live, Progress: progress,
+		Store: b.Store, Live: c.Store().View, Progress: progress, ImageGaps: f.ImageGaps,
 		Gaps: func(v state.View) []state.BackupGap { return sched.VolumePlanner(v, time.Now()).BackupGaps() },
 		Open: func(a *secrets.Archive) (io.Reader, error) {
 			var key secrets.ArchiveKey
@@ -162,8 +170,14 @@ func afterRehearsal(old state.Verification, report ownapi.Rehearsal, now time.Ti
 	private := func(text string) reason.Message { // it may quote paths and a database's output
 		return reason.Private(strings.ToValidUTF8(text[:min(len(text), maxStoredText)], ""))
 	}
+	title := func(p ownapi.Part) reason.Message {
+		if strings.Contains(p.Name, "/") { // a path of the machine
+			return private(p.Title())
+		}
+		return reason.Public(p.Title())
+	}
 	if p := report.FirstFailed(); p != nil {
-		cause = reason.Sprintf("%s%s: %s", p.Title(), reason.Public(report.OtherFailures()), private(p.Failures[0]))
+		cause = reason.Sprintf("%s%s: %s", title(*p), reason.Public(report.OtherFailures()), private(p.Failures[0]))
 		remedy = reason.Public(p.Remedy)
 		v.Passed, wait = old.Passed, min(wait, repeatFailed)
 		if old.Err == "" {
@@ -175,7 +189,7 @@ func afterRehearsal(old state.Verification, report ownapi.Rehearsal, now time.Ti
 			v.Age = max(v.Age, time.Duration(p.AgeSeconds)*time.Second)
 		}
 		if p.Database && p.OnlyRead != "" && unstarted.Empty() {
-			unstarted = reason.Sprintf("%s: %s", p.Title(), private(p.OnlyRead))
+			unstarted = reason.Sprintf("%s: %s", title(p), private(p.OnlyRead))
 		}
 	}
 	v.Err, v.Remedy, v.Unstarted = cause.String(), remedy.String(), unstarted.String()

@@ -32,7 +32,8 @@ func TestScheduledRehearsals(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := fingerprint(l.store.View())
-		go (&Verifier{Logger: slog.New(slog.DiscardHandler)}).Run(t.Context(), l)
+		none := func(state.View) []state.BackupGap { return nil }
+		go (&Verifier{ImageGaps: none, Logger: slog.New(slog.DiscardHandler)}).Run(t.Context(), l)
 		var runs []time.Duration
 		for range 60 {
 			<-time.After(time.Hour) // on the bubble's clock
@@ -88,6 +89,16 @@ func TestWhereDatabasesStart(t *testing.T) {
 		got := f.startSomewhere(t.Context(), v, rehearsal.Database{Set: "set"}, nil)
 		if !slices.Equal(asked, want) || strings.Count(got.Declined, "memory is short") != len(want) {
 			t.Errorf("failover %s: asked %v with the outcome %+v, want %v", failover, asked, got, want)
+		}
+	}
+}
+
+func TestRehearsalIsDueAfterAJumpOfTheClock(t *testing.T) {
+	now := time.Now()
+	for ahead, want := range map[time.Duration]bool{0: true, week: false, 15 * week: true} {
+		v := state.Verification{Every: week, Due: now.Add(ahead)}
+		if got := isDue(&state.Cluster{Backups: &state.Backups{Verification: v}}, now); got != want {
+			t.Errorf("isDue with the next rehearsal in %s = %t, want %t", ahead, got, want)
 		}
 	}
 }
