@@ -72,7 +72,8 @@ func newAgent(ctx context.Context, n *Node, uptime func() lease.Time) (_ *agent,
 		return nil, err
 	}
 	a.supervisor = a.newSupervisor(ctx)
-	a.verifier = &backups.Verifier{Start: startTrial, Logger: a.log}
+	noImages := func(state.View) []state.BackupGap { return nil }
+	a.verifier = &backups.Verifier{Start: startTrial, ImageGaps: noImages, Logger: a.log}
 	for _, step := range []func() error{a.buildNetwork, a.buildSession, a.buildWorker, a.buildAPI} {
 		if err := step(); err != nil {
 			return nil, err
