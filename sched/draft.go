@@ -134,6 +134,9 @@ func (d *draft) setDesired(t *state.Task, s swarm.TaskState) *state.Task {
 	if state.Rank(t.DesiredState) >= state.Rank(s) {
 		return t
 	}
+	if s == swarm.TaskStateRemove {
+		d.keepHostname(t)
+	}
 	c := *t
 	c.DesiredState = s
 	c.Unreachable = false

@@ -174,6 +174,7 @@ func (h *hooks) create(s *serviceInfo, gate state.PreStart) {
 	r := s.service.HookRevision(gate.Done)
 	t := h.factory.ofCurrentSpec(s, state.Place{Slot: cmp.Or(slot, 1)}, swarm.TaskStateReady)
 	t.Hook = true
+	t.Hostname = "" // it runs beside the replica that has the name
 	t.SpecVersion = r.SpecVersion
 	gate.Task = t.ID
 	t.Timeout = updateTimeout(s.service)

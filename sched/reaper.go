@@ -26,6 +26,7 @@ func (r *reaper) run() {
 	for _, id := range sorted(b.toReap.tasks) {
 		t := b.tasks[id]
 		r.draft.together()
+		r.draft.keepHostname(t.Task) // the batch with the first attempt may have been refused
 		r.draft.drop(t.Task)
 		ended[t.ServiceID] = struct{}{}
 	}

@@ -251,6 +251,7 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	}
 	clear(s.refusals)
 	s.draft.together()
+	s.b.inheritLate(&c)
 	c.NodeID = n.node.ID
 	c.LogDriver = s.b.logDriver()
 	c.Status = swarm.TaskStatus{Timestamp: s.b.now, State: swarm.TaskStateAssigned,

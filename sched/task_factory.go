@@ -35,6 +35,7 @@ func (tf *taskFactory) ofCurrentSpec(s *serviceInfo, p state.Place, desired swar
 		SpecVersion:  s.service.SpecVersion,
 		Slot:         p.Slot,
 		NodeID:       p.NodeID,
+		Hostname:     tf.b.hostnameFor(s, p),
 		Iteration:    s.iteration(),
 		DesiredState: desired,
 		Readiness:    tf.readiness(s, p),

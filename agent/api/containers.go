@@ -333,8 +333,8 @@ func (s *containerServer) inspectContainer(
 	return json.NewEncoder(w).Encode(raw)
 }
 
-// resolveHostname replaces a task's host name in the path by the ID of its container. The host name is the start of the
-// task's ID. In Docker it is the start of the container's ID, and programs use it to inspect their own container.
+// resolveHostname replaces a task's host name in the path by the ID of its container. In Docker, the host name is the
+// start of the container's ID, and programs use it to inspect their own container.
 func (s *containerServer) resolveHostname(r *http.Request, path string) (*http.Request, string) {
 	segs := segments(path)
 	m, _ := s.member()
@@ -342,26 +342,26 @@ func (s *containerServer) resolveHostname(r *http.Request, path string) (*http.R
 	if m.Dialer == nil || !mayBeHostname {
 		return r, path
 	}
-	for task := range s.node.Assignments().Tasks {
-		if !strings.HasPrefix(task, segs[1]) {
-			continue
-		}
-		id, err := m.Dialer.TaskContainer(r.Context(), task)
-		if err != nil {
-			break // the engine reports that it does not know the name
-		}
-		prefix := strings.TrimSuffix(r.URL.Path, path)
-		segs[1] = id
-		path = "/" + strings.Join(segs, "/")
-		r = r.Clone(r.Context())
-		r.URL.Path, r.URL.RawPath = prefix+path, ""
-		break
+
+	task := taskWithHostname(s.node.Assignments().Tasks, segs[1])
+	if task == "" {
+		return r, path
 	}
+	id, err := m.Dialer.TaskContainer(r.Context(), task)
+	if err != nil {
+		return r, path // the engine reports that it does not know the name
+	}
+
+	prefix := strings.TrimSuffix(r.URL.Path, path)
+	segs[1] = id
+	path = "/" + strings.Join(segs, "/")
+	r = r.Clone(r.Context())
+	r.URL.Path, r.URL.RawPath = prefix+path, ""
 	return r, path
 }
 
-// hostnameLen is the length of a task's host name, which is a prefix of the task's ID. Docker uses a prefix of the
-// container's ID of the same length.
+// hostnameLen is the length of a task's default host name. Docker uses a prefix of the container's ID of the same
+// length.
 const hostnameLen = 12
 
 // Attacher connects containers of `docker run --network` to the swarm's networks.

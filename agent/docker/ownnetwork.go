@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"strings"
@@ -36,6 +37,7 @@ func (c *controller) joinOwnNetwork(
 	cfg.Hostname = spec.Hostname
 	host.Sysctls = spec.Sysctls
 	if own != network.NetworkHost {
+		cfg.Hostname = cmp.Or(spec.Hostname, c.task.Task.Hostname)
 		host.Sysctls = lowPorts()
 		maps.Copy(host.Sysctls, spec.Sysctls)
 	}

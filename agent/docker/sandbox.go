@@ -428,9 +428,9 @@ func (sb *taskSandbox) hostConfig(spec *swarm.ContainerSpec, s sandbox.Spec, tun
 	return h
 }
 
-// hostname returns the task's host name: that of the spec, or the first 12 characters of the task's ID.
+// hostname returns the task's host name: that of the spec, the one that it has inherited, or the start of its ID.
 func (sb *taskSandbox) hostname(spec *swarm.ContainerSpec) string {
-	return cmp.Or(spec.Hostname, sb.id[:min(len(sb.id), 12)])
+	return cmp.Or(spec.Hostname, sb.task.Task.DefaultHostname())
 }
 
 // lowPorts is the sysctl that lets programs without root listen on all ports, in a network namespace that belongs to

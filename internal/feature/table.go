@@ -7,12 +7,16 @@ const nextRelease = "0.7"
 // together with the branches that ask for them. A row that other code asks for is a variable.
 var table = []*Feature{
 	InPlaceBackups,
+	InheritedHostnames,
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
 var InPlaceBackups = &Feature{
 	level: 7, name: "a backup of single mounts", Labels: []string{"meshswarm.volumes.backup."},
 }
+
+// InheritedHostnames let a task with data have the host name of the task before it.
+var InheritedHostnames = &Feature{level: 7, name: "a host name that outlasts its task"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

@@ -88,6 +88,8 @@ type Cluster struct {
 	RemovedNodes map[string]time.Time `json:"RemovedNodes,omitempty"`
 	// LostVolumes are those that tasks had on nodes which were removed, the oldest first, at most MaxVolumes.
 	LostVolumes []LostVolume `json:"LostVolumes,omitempty"`
+	// KeptHostnames are those of places whose tasks were removed, the oldest first, at most MaxKeptHostnames.
+	KeptHostnames []KeptHostname `json:"KeptHostnames,omitempty"`
 	// Access is nil while the swarm has no users.
 	Access *Access `json:"Access,omitempty"`
 	// Webhooks are the receivers of notifications, at most MaxWebhooks.
@@ -326,6 +328,9 @@ type Task struct {
 	// belongs to its node, and has a NodeID from the start.
 	Slot   int    `json:"Slot"`
 	NodeID string `json:"NodeID,omitempty"`
+	// Hostname is the host name that the task shares with the others of its place (hostname.go). It is empty for a task
+	// that is named after its ID. A host name in the spec wins.
+	Hostname string `json:"Hostname,omitempty"`
 	// Iteration is the job's iteration that the task belongs to; 0 for services that are no jobs.
 	Iteration uint64 `json:"Iteration,omitempty"`
 	// Hook is set for the task of a pre_start hook. Its Slot is that of the replica whose volumes it uses, and its

@@ -15,9 +15,11 @@ import (
 // level: "service Spec.Shield": "agent/internal/control/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
 var unreleased = map[string]string{
-	"node MachinePaths": "agent/dispatch stores the report only with feature.InPlaceBackups",
-	"volumeset InPlace": "sched/volumeset creates such sets only with feature.InPlaceBackups",
-	"volumeset Paths":   "only a set that is InPlace has any",
+	"cluster KeptHostnames": "sched records names only with feature.InheritedHostnames",
+	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
+	"node MachinePaths":     "agent/dispatch stores the report only with feature.InPlaceBackups",
+	"volumeset InPlace":     "sched/volumeset creates such sets only with feature.InPlaceBackups",
+	"volumeset Paths":       "only a set that is InPlace has any",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

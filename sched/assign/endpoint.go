@@ -113,7 +113,7 @@ func endpointState(t *state.Task, s *state.Service) (state.EndpointState, bool) 
 // the task.
 func hostname(t *state.Task, n *state.Node, s *state.Service, c *swarm.ContainerSpec) string {
 	if c == nil || c.Hostname == "" {
-		return ""
+		return t.Hostname
 	}
 	var labels map[string]string
 	if s != nil {

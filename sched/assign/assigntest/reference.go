@@ -178,7 +178,9 @@ func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 			return p.PublishMode != swarm.PortConfigPublishModeHost
 		})
 	}
-	if c := r.Spec.ContainerSpec; c != nil && c.Hostname != "" {
+	if c := r.Spec.ContainerSpec; c == nil || c.Hostname == "" {
+		e.Hostname = t.Hostname
+	} else {
 		var labels map[string]string
 		if s != nil {
 			labels = s.Spec.Labels
