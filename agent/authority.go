@@ -42,12 +42,12 @@ func (a authority) ProbeCA(ctx context.Context) (probe ownapi.CAProbe) {
 	return probe
 }
 
-// signSelf renews the expired certificate of a manager that no other manager could renew: it signs with the CA's key,
+// signSelf renews the invalid certificate of a manager that no other manager could renew: it signs with the CA's key,
 // or requests a signature from the external CA.
 func (a authority) signSelf(ctx context.Context, csr []byte) (dispatch.Signed, error) {
 	c := a.cluster()
 	if c == nil {
 		return dispatch.Signed{}, errors.New("this node does not manage the swarm")
 	}
-	return c.SignOwn(ctx, a.external(), csr)
+	return c.SignOwn(ctx, a.external(), a.identity.get(), csr)
 }

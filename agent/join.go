@@ -146,14 +146,21 @@ func FindManager(ctx context.Context, addrs []string, token string) (addr string
 	return addr, nil
 }
 
-// resume continues the membership on disk. It tries to renew an expired certificate, and notices a manager's missing
-// raft state.
+// resume continues the membership on disk. It tries to renew a certificate that is not valid, and notices a manager's
+// missing raft state.
 func resume(ctx context.Context, s config.Settings, old config.Stored, identity *secrets.Identity) (*member, error) {
+	if identity.IsEarly(time.Now()) {
+		identity = renewEarly(ctx, s, old.Managers, identity)
+	}
 	if now := time.Now(); !now.After(identity.Expiry()) {
 		var clock *secrets.ClockError
 		if err := identity.CheckTime(now); errors.As(err, &clock) && now.Before(clock.NotBefore) {
-			early := fmt.Errorf("%s is not valid before %s: set this machine's clock", clock.What,
-				clock.NotBefore.UTC().Format(time.RFC3339))
+			remedy := "set this machine's clock"
+			if identity.IsEarly(now) {
+				remedy += ", or if that is right, start a manager that this node can reach, which replaces it"
+			}
+			early := fmt.Errorf("%s is not valid before %s: %s", clock.What, clock.NotBefore.UTC().Format(time.RFC3339),
+				remedy)
 			return nil, &notYet{identity.NodeID(), "clock", early}
 		} else if err != nil {
 			return nil, fmt.Errorf("node certificate: %w", err)

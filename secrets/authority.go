@@ -32,6 +32,13 @@ type Authority struct {
 	chain []byte
 }
 
+// AuthorityStart returns the beginning of a CA that is made now. A CA cannot be renewed, so it must not begin in the
+// future if the clock is ahead. It therefore begins before this program existed. A clock that was never set is earlier
+// still.
+func AuthorityStart(now time.Time) time.Time {
+	return earlier(now.Add(-backdate), time.Date(2025, time.January, 1, 0, 0, 0, 0, time.UTC))
+}
+
 // NewAuthority makes a new CA.
 func NewAuthority() (*Authority, error) { return newAuthority(time.Now()) }
 
@@ -47,7 +54,7 @@ func newAuthority(now time.Time) (*Authority, error) {
 	template := &x509.Certificate{
 		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: "swarm-ca"},
-		NotBefore:             now.Add(-backdate),
+		NotBefore:             AuthorityStart(now),
 		NotAfter:              now.Add(authorityValidity),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,

@@ -137,7 +137,7 @@ func TestSignRefuses(t *testing.T) {
 		{"swarm ID", good, "n", "", RoleWorker, time.Hour, time.Now(), "ID"},
 		{"role", good, "n", "s", "root", time.Hour, time.Now(), "role"},
 		{"validity", good, "n", "s", RoleWorker, 0, time.Now(), "validity"},
-		{"before the CA is valid", good, "n", "s", RoleWorker, time.Hour, time.Now().Add(-48 * time.Hour), "clock"},
+		{"before the CA is valid", good, "n", "s", RoleWorker, time.Hour, time.Unix(0, 0), "clock"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -195,5 +195,21 @@ func TestIdentityRefusesForeign(t *testing.T) {
 	}
 	if _, err := NewIdentity(a.CertPEM(), cert, other); !errors.Is(err, errKeyMismatch) {
 		t.Errorf("other key: %v", err)
+	}
+}
+
+// A CA that was made with a clock that was ahead signs once that is corrected.
+func TestAuthorityFromTheFuture(t *testing.T) {
+	a, err := newAuthority(time.Now().AddDate(1, 0, 0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, csr, err := NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := a.Sign(csr, "node1", "swarm1", RoleWorker, DefaultValidity, time.Now()); err != nil {
+		t.Error(err)
 	}
 }

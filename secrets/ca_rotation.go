@@ -81,7 +81,7 @@ func (a *Authority) CrossSign(next *Authority, now time.Time) ([]byte, error) {
 		SerialNumber:          serial,
 		RawSubject:            next.cert.RawSubject,
 		SubjectKeyId:          next.cert.SubjectKeyId,
-		NotBefore:             now.Add(-backdate),
+		NotBefore:             AuthorityStart(now),
 		NotAfter:              earlier(next.cert.NotAfter, a.cert.NotAfter),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,

@@ -139,6 +139,15 @@ func (i *Identity) Peer() Peer { return i.peer }
 // headers of the key file, and survive renewals.
 func (i *Identity) StorageKeys() [][]byte { return slices.Clone(i.keys.storage) }
 
+// IsEarly reports whether the node's certificate has not begun at now, although its CA has. Either the clock is behind,
+// or the certificate was signed with a clock that was ahead. Another certificate can be signed in both cases.
+func (i *Identity) IsEarly(now time.Time) bool {
+	issuerIsEarly := slices.ContainsFunc(i.trusted, func(c *x509.Certificate) bool {
+		return keyID(c) == i.peer.Issuer && now.Before(c.NotBefore)
+	})
+	return now.Before(i.leaf.NotBefore) && !issuerIsEarly
+}
+
 // CheckTime returns a *ClockError if the node's own certificate is not valid at now.
 func (i *Identity) CheckTime(now time.Time) error {
 	for _, c := range i.trusted {

@@ -42,8 +42,9 @@ func (i *Identity) Prove(csr []byte) (Proof, error) {
 }
 
 // CheckProof returns the node that made the request csr. The node's certificate must be of this swarm, signed by a CA
-// in rootPEM, and valid at now, or expired for no longer than it was valid (or seven days, if that is more). The error
-// is ErrForeign, ErrTooLate or a *ClockError. The caller has to check whether that node is still a member.
+// in rootPEM, and not expired for longer than it was valid (or seven days, if that is more). It may begin after now,
+// because a clock was ahead when it was signed. The error is ErrForeign or ErrTooLate. The caller has to check whether
+// that node is still a member.
 func CheckProof(rootPEM []byte, swarmID string, p Proof, csr []byte, now time.Time) (Peer, error) {
 	trusted, err := parseRoots(rootPEM)
 	if err != nil {
@@ -68,9 +69,6 @@ func CheckProof(rootPEM []byte, swarmID string, p Proof, csr []byte, now time.Ti
 	public, ok := leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok || !ecdsa.VerifyASN1(public, proofDigest(csr), p.Signature) {
 		return Peer{}, fmt.Errorf("check proof: %w: the signature is not of the certificate's key", ErrForeign)
-	}
-	if now.Before(leaf.NotBefore) {
-		return Peer{}, checkTime("the node's certificate", leaf, now)
 	}
 	if now.After(leaf.NotAfter.Add(max(leaf.NotAfter.Sub(leaf.NotBefore), minGracePeriod))) {
 		return Peer{}, ErrTooLate

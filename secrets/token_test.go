@@ -40,7 +40,7 @@ func TestToken(t *testing.T) {
 		t.Errorf("foreign root: %v", err)
 	}
 	var clock *ClockError
-	_, err = pinnedRoot(a.CertPEM(), tok, time.Now().Add(-48*time.Hour))
+	_, err = pinnedRoot(a.CertPEM(), tok, time.Unix(0, 0))
 	if !errors.As(err, &clock) || !strings.Contains(err.Error(), "check this machine's clock") {
 		t.Errorf("clock behind: %v", err)
 	}

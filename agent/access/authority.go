@@ -16,12 +16,11 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/secrets"
 )
 
 const (
 	authorityValidity = 20 * 365 * 24 * time.Hour
-	// backdate is how far in the past a new certificate's validity begins, for machines whose clocks are behind.
-	backdate = time.Hour
 
 	typeCert    = "CERTIFICATE"
 	typeRequest = "CERTIFICATE REQUEST"
@@ -46,7 +45,7 @@ func NewAuthority(now time.Time) (certPEM, keyPEM []byte, err error) {
 	}
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: "meshswarm people"}, // as in stored authorities
-		NotBefore:             now.Add(-backdate),
+		NotBefore:             secrets.AuthorityStart(now),
 		NotAfter:              now.Add(authorityValidity),
 		KeyUsage:              x509.KeyUsageCertSign,
 		BasicConstraintsValid: true,
@@ -142,10 +141,12 @@ func Fingerprint(der []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
+// leaf returns the template of a certificate. It begins as early as an authority, because nobody would replace it if
+// the clock was ahead.
 func leaf(name string, usage x509.ExtKeyUsage, now, expires time.Time) *x509.Certificate {
 	return &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},
-		NotBefore:             now.Add(-backdate),
+		NotBefore:             secrets.AuthorityStart(now),
 		NotAfter:              expires,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{usage},

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -23,11 +24,22 @@ func (p *usersServer) admitRenewed(secure *tls.Config) {
 		}
 		c, manager := p.cfg.Node.Cluster()
 		if manager && c.Store().View().Access().Holder(access.Fingerprint(leaf.Raw)) != nil {
-			options.CurrentTime = leaf.NotBefore
+			options.CurrentTime = nearestValid(leaf, time.Now())
 		}
 		_, err := leaf.Verify(options)
 		return err
 	}
+}
+
+// nearestValid returns now, or the nearest time at which a certificate is valid.
+func nearestValid(cert *x509.Certificate, now time.Time) time.Time {
+	switch {
+	case now.Before(cert.NotBefore):
+		return cert.NotBefore
+	case now.After(cert.NotAfter):
+		return cert.NotAfter
+	}
+	return now
 }
 
 // hasLostRights reports whether the user with a fingerprint may do less in now than in before, so that their open

@@ -238,6 +238,32 @@ func TestExpired(t *testing.T) {
 	}
 }
 
+// A running node replaces a certificate that was signed with a clock that was ahead. The new one outlasts it, in case
+// the clock is wrong now.
+func TestCertificateFromTheFuture(t *testing.T) {
+	t.Parallel()
+	f := newSwarm(t)
+	m := f.startManager("m1").lead()
+	future := time.Now().AddDate(0, 0, 100)
+	early := secretstest.IdentityAt(t, f.authority, "w1", secrets.RoleWorker, future, secrets.DefaultValidity)
+	id := f.worker("w1")
+	id.Store(early)
+
+	r, err := NewRenewer(RenewerConfig{
+		RPC: f.rpcClient(early), Managers: func() []string { return []string{m.addr} }, Identity: id.Load,
+		Replace: func(next *secrets.Identity) error { id.Store(next); return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.run("renewals", r.Run)
+
+	polltest.Until(t, "a valid certificate", func() bool { return id.Load().CheckTime(time.Now()) == nil })
+	if err := id.Load().CheckTime(early.Expiry()); err != nil {
+		t.Errorf("it ends before the old one: %v", err)
+	}
+}
+
 // A leader with a wrong clock locks no node out: a valid certificate is not replaced by one that is not valid yet.
 func TestLeaderAheadOfTime(t *testing.T) {
 	t.Parallel()
@@ -256,11 +282,11 @@ func TestLeaderAheadOfTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	var apart *secrets.ClockError
-	if err := r.renew(t.Context()); !errors.As(err, &apart) || id.Load() != first {
+	if err := r.RenewOnce(t.Context()); !errors.As(err, &apart) || id.Load() != first {
 		t.Errorf("renewed with a certificate that is valid tomorrow: %v", err)
 	}
 	leaders.advance(-24 * time.Hour)
-	if err := r.renew(t.Context()); err != nil || id.Load() == first {
+	if err := r.RenewOnce(t.Context()); err != nil || id.Load() == first {
 		t.Errorf("not renewed by a leader with the right time: %v", err)
 	}
 }

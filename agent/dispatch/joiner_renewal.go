@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -36,8 +37,8 @@ func (j *Joiner) ServeRenew(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// ServeReturn is the handler of POST /v1/return: a member whose certificate expired while it was away proves that it
-// has the key, and gets a new certificate as in ServeRenew. A removed node is no longer in the store, and gets nothing.
+// ServeReturn is the handler of POST /v1/return: a member whose certificate has expired, or has not begun, proves that
+// it has the key, and gets a new one as in ServeRenew. A removed node is no longer in the store, and gets nothing.
 func (j *Joiner) ServeReturn(w http.ResponseWriter, r *http.Request) {
 	j.serveRenewal(w, r, func(req renewRequest) (secrets.Peer, error) {
 		if req.Proof == nil {
@@ -73,8 +74,12 @@ func (j *Joiner) serveRenewal(
 		err = rpc.ErrTooMany.With("at most %d certificates in a minute", maxRenewals)
 	}
 	var resp renewResponse
+	var until time.Time
+	if req.Proof != nil {
+		until = peer.Expiry
+	}
 	if err == nil {
-		resp, err = j.renew(r.Context(), peer.NodeID, req.CSR)
+		resp, err = j.renew(r.Context(), peer.NodeID, req.CSR, until)
 	}
 	if err != nil {
 		j.logLimiter.Warn(cmp.Or(peer.NodeID, remoteHost(r)), "renewal refused", "addr", r.RemoteAddr, "err", err)
@@ -85,15 +90,16 @@ func (j *Joiner) serveRenewal(
 }
 
 // renew stores the expiry of a new certificate before the node gets it: a node that is removed must be refused for as
-// long as any of its certificates is valid.
-func (j *Joiner) renew(ctx context.Context, nodeID string, csr []byte) (renewResponse, error) {
+// long as any of its certificates is valid. until is for Outlasting.
+func (j *Joiner) renew(ctx context.Context, nodeID string, csr []byte, until time.Time) (renewResponse, error) {
 	for {
 		view := j.cfg.Store.View()
 		cluster, old := view.Cluster(), view.Node(nodeID)
 		if cluster == nil || old == nil {
 			return renewResponse{}, rpc.ErrUnknownNode
 		}
-		signed, err := Sign(ctx, cluster, j.cfg.ExternalCA, csr, nodeID, old.Role, j.cfg.Clock.Now())
+		now := j.cfg.Clock.Now()
+		signed, err := Sign(ctx, Outlasting(cluster, until, now), j.cfg.ExternalCA, csr, nodeID, old.Role, now)
 		if err != nil {
 			return renewResponse{}, err
 		}
@@ -118,4 +124,17 @@ func (j *Joiner) renew(ctx context.Context, nodeID string, csr []byte) (renewRes
 		}
 		return resp, nil
 	}
+}
+
+// Outlasting returns the settings with which Sign replaces a certificate that is not valid now, and ends at until. If
+// that certificate has not begun, this clock may be the wrong one. So the new certificate does not end before it, and
+// stays valid when the clock is corrected.
+func Outlasting(c *state.Cluster, until, now time.Time) *state.Cluster {
+	if until.Sub(now) <= cmp.Or(c.Spec.CAConfig.NodeCertExpiry, secrets.DefaultValidity) {
+		return c
+	}
+
+	longer := *c
+	longer.Spec.CAConfig.NodeCertExpiry = until.Sub(now)
+	return &longer
 }

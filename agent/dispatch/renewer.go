@@ -17,9 +17,9 @@ import (
 
 const (
 	minRenewBackoff = 5 * time.Second
-	maxRenewBackoff = time.Hour
-	// maxWait is the longest timer: timers stop while a machine is suspended, but certificates expire.
-	maxWait = 10 * time.Minute
+	maxRenewBackoff = 10 * time.Minute
+	// maxWait is the longest timer: timers notice neither a suspended machine nor a clock that is set.
+	maxWait = time.Minute
 	// maxExpiredBackoff is for a node whose certificate has expired: it can do nothing else.
 	maxExpiredBackoff = 10 * time.Second
 )
@@ -48,6 +48,7 @@ type Renewer struct {
 	// Used by Run: when which identity is to be renewed.
 	identity *secrets.Identity
 	renewAt  time.Time
+	failed   bool // the last attempt
 }
 
 // NewRenewer returns a Renewer; Run starts it.
@@ -66,10 +67,11 @@ func (r *Renewer) Renew() {
 }
 
 // Run renews the certificate in time until ctx ends. After an error it tries again, with a pause that doubles from 5 s
-// to an hour.
+// to ten minutes.
 //
 // A node whose certificate has expired proves that it has the key (POST /v1/return). The managers accept that proof
-// after the expiry for as long as the certificate was valid. A manager that gets no answer signs for itself.
+// after the expiry for as long as the certificate was valid. A manager that gets no answer signs for itself. The same
+// holds for a certificate that has not begun.
 func (r *Renewer) Run(ctx context.Context) error {
 	wait, backoff := r.due(), minRenewBackoff
 	for {
@@ -80,13 +82,14 @@ func (r *Renewer) Run(ctx context.Context) error {
 			return nil
 		case <-fired:
 			if wait > maxWait {
-				wait = r.due()
+				wait = r.remaining(wait - maxWait)
 				continue
 			}
 		case <-r.wake:
 			stop()
 		}
-		err := r.renew(ctx)
+		err := r.RenewOnce(ctx)
+		r.failed = err != nil
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -107,9 +110,23 @@ func (r *Renewer) Run(ctx context.Context) error {
 	}
 }
 
+// remaining returns how much longer Run waits, when a part of its wait has passed and rest is left. That wait may be
+// the pause after an error, which only a certificate that is no longer valid cuts short.
+func (r *Renewer) remaining(rest time.Duration) time.Duration {
+	isValid := r.cfg.Identity().CheckTime(r.cfg.Clock.Now()) == nil
+	if r.failed && isValid {
+		return rest
+	}
+	return r.due()
+}
+
 // due returns the time until the next renewal.
 func (r *Renewer) due() time.Duration {
 	id := r.cfg.Identity()
+	if id.IsEarly(r.cfg.Clock.Now()) {
+		return 0
+	}
+
 	if id != r.identity {
 		validity := id.Expiry().Sub(id.Issued())
 		r.identity, r.renewAt = id, id.Issued().Add(validity/2+rand.N(validity*3/10+1))
@@ -117,7 +134,8 @@ func (r *Renewer) due() time.Duration {
 	return max(r.renewAt.Sub(r.cfg.Clock.Now()), 0)
 }
 
-func (r *Renewer) renew(ctx context.Context) error {
+// RenewOnce makes one attempt to replace the certificate. It must not be called while Run runs.
+func (r *Renewer) RenewOnce(ctx context.Context) error {
 	key, csr, err := secrets.NewKey()
 	if err != nil {
 		return err
@@ -171,6 +189,6 @@ func (r *Renewer) request(ctx context.Context, old *secrets.Identity, csr []byte
 	if selfErr != nil {
 		return resp, fmt.Errorf("%w; and this manager cannot sign for itself yet: %w", err, selfErr)
 	}
-	r.log.Warn("no manager answers and this one's certificate has expired: it signs for itself", "err", err)
+	r.log.Warn("no manager answers and this one's certificate is not valid: it signs for itself", "err", err)
 	return renewResponse{Certificate: signed.Cert, Roots: signed.Roots}, nil
 }

@@ -11,21 +11,25 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// SignOwn signs this manager's next certificate, when no other manager could renew an expired one: with the CA's key,
-// or by a request to the external CA.
-func (c *Cluster) SignOwn(ctx context.Context, external dispatch.ExternalCA, csr []byte) (dispatch.Signed, error) {
-	return signWithOwnState(ctx, external, c.store.View(), c.nodeID, csr)
+// SignOwn signs this manager's next certificate, when no other manager could renew the invalid one in id: with the CA's
+// key, or by a request to the external CA.
+func (c *Cluster) SignOwn(
+	ctx context.Context, external dispatch.ExternalCA, id *secrets.Identity, csr []byte,
+) (dispatch.Signed, error) {
+	return signWithOwnState(ctx, external, c.store.View(), id, csr)
 }
 
 // signWithOwnState signs a manager's certificate with the state that the manager has.
 func signWithOwnState(
-	ctx context.Context, external dispatch.ExternalCA, view state.View, nodeID string, csr []byte,
+	ctx context.Context, external dispatch.ExternalCA, view state.View, id *secrets.Identity, csr []byte,
 ) (dispatch.Signed, error) {
-	c, n := view.Cluster(), view.Node(nodeID)
+	c, n := view.Cluster(), view.Node(id.NodeID())
 	if c == nil || n == nil {
 		return dispatch.Signed{}, errors.New("this node is not in the swarm's state on its disk")
 	}
-	return dispatch.Sign(ctx, c, external, csr, nodeID, n.Role, time.Now())
+
+	now := time.Now()
+	return dispatch.Sign(ctx, dispatch.Outlasting(c, id.Expiry(), now), external, csr, n.ID, n.Role, now)
 }
 
 // SignOffline makes a manager's next identity from the raft state in dir, which must not be in use.
@@ -44,7 +48,7 @@ func SignOffline(
 	if err != nil {
 		return nil, err
 	}
-	signed, err := signWithOwnState(ctx, external, found.Store.View(), id.NodeID(), csr)
+	signed, err := signWithOwnState(ctx, external, found.Store.View(), id, csr)
 	if err != nil {
 		return nil, err
 	}
