@@ -147,6 +147,9 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 	if err := checkOwnDir(e.o.DataDir, leaveAlone); err != nil {
 		return err
 	}
+	if err := checkNotMoved(e.o.DataDir, command.IsRoot()); err != nil {
+		return err
+	}
 	member := agent.ReadLastMembership(e.o.DataDir)
 	last, _ := datadir.LastOwner(e.o.DataDir) // there may be none
 	runs := last.Runs(ctx)

@@ -61,7 +61,8 @@ func checkMachine(p *command.Program, o *UpOptions, namesDir bool) error {
 	if last.Elsewhere || last.Moved {
 		joinsAgain := o.Join != "" && agent.ReadLastMembership(o.DataDir).NodeID != ""
 		by := takeOverBy{joinsAgain: joinsAgain, namesDir: namesDir, attended: p.Attended()}
-		return announceTakeOver(p.Err, last, by)
+		by.mayBeShared = !command.IsRoot() && filesystem.MayBeShared(o.DataDir)
+		return announceTakeOver(p.Err, o.DataDir, last, by)
 	}
 	if err == nil || namesDir {
 		return nil
@@ -73,6 +74,22 @@ func checkMachine(p *command.Program, o *UpOptions, namesDir bool) error {
 	return nil
 }
 
+// checkNotMoved refuses a stopped node that has last run on another machine, for `node add`. Its user wants one more
+// node, and would not see the note of `up`. Root's default directory is never shared.
+func checkNotMoved(dir string, isRoot bool) error {
+	if last, _ := lastOwner(dir); last.Moved && !isRoot {
+		return movedError(dir, last)
+	}
+	return nil
+}
+
+// movedError refuses a stopped node of which it is unknown whether its machine still has it.
+func movedError(dir string, last datadir.Owner) error {
+	return fmt.Errorf("the node of %s has last run on %s, which may share this directory: start the node there, and "+
+		"repeat this command, which then creates a separate node. If that machine is gone, or has become this one, "+
+		"continue its node here with `meshswarm up --detach --data-dir %s`", dir, last.Where(), output.ShellWord(dir))
+}
+
 // takeOverBy describes the command that starts another machine's node.
 type takeOverBy struct {
 	// joinsAgain is set for --join with a node that is already in a swarm.
@@ -80,10 +97,16 @@ type takeOverBy struct {
 	namesDir   bool
 	// attended is set for a user at a terminal. A script must go on: it repeats --join also on a restored disk.
 	attended bool
+	// mayBeShared is not set for a local disk, which has left the other machine, or is a copy.
+	mayBeShared bool
 }
 
 // announceTakeOver says that this machine continues the node of another, or refuses that if a new node was meant.
-func announceTakeOver(out io.Writer, last datadir.Owner, by takeOverBy) error {
+func announceTakeOver(out io.Writer, dir string, last datadir.Owner, by takeOverBy) error {
+	if by.mayBeShared && !by.namesDir {
+		return movedError(dir, last)
+	}
+
 	separate := fmt.Sprintf("start the node on %s, and repeat this command while it runs", last.Where())
 	if by.joinsAgain && by.attended && !by.namesDir {
 		return fmt.Errorf("the data directory has the node that has last run on %s, which is in a swarm already. To "+

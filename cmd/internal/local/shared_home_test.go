@@ -24,18 +24,25 @@ func TestUpNotesAMovedNode(t *testing.T) {
 			t.Errorf("%v, %q, want %q", err, &out, want)
 		}
 	}
+
+	const isRoot = false
+	if err := checkNotMoved(o.DataDir, isRoot); err == nil || !strings.Contains(err.Error(), "last run on h1.test") {
+		t.Errorf("`node add` gets %v, want a refusal", err)
+	}
 }
 
 func TestJoinWithAMovedNode(t *testing.T) {
 	last := datadir.Owner{Machine: datadir.Machine{Name: "h1"}, Moved: true}
 	for by, want := range map[takeOverBy]string{
-		{attended: true}:                   "note: this machine takes over",
-		{namesDir: true}:                   "choose another --data-dir",
-		{joinsAgain: true}:                 "--join adds no new node",
-		{joinsAgain: true, attended: true}: "error: the data directory has the node that has last run on h1",
+		{attended: true}:                    "note: this machine takes over",
+		{namesDir: true}:                    "choose another --data-dir",
+		{mayBeShared: true}:                 "error: the node of /d has last run on h1, which may share",
+		{mayBeShared: true, namesDir: true}: "note: this machine takes over",
+		{joinsAgain: true}:                  "--join adds no new node",
+		{joinsAgain: true, attended: true}:  "error: the data directory has the node that has last run on h1",
 	} {
 		var out strings.Builder
-		if err := announceTakeOver(&out, last, by); err != nil {
+		if err := announceTakeOver(&out, "/d", last, by); err != nil {
 			out.WriteString("error: " + err.Error())
 		}
 		if !strings.Contains(out.String(), want) {

@@ -14,6 +14,7 @@ const (
 	beegfsMagic = 0x19830326
 	panfsMagic  = 0xaad7aaea
 	gfs2Magic   = 0x01161970
+	vboxsfMagic = 0x786f4256
 )
 
 // networkTypes lacks FUSE, because its local and remote file systems have the same type.
@@ -23,10 +24,19 @@ var networkTypes = []uint32{
 }
 
 // OnNetwork reports whether a path, which need not exist, is on a file system that several machines usually share.
-func OnNetwork(path string) bool {
+func OnNetwork(path string) bool { return slices.Contains(networkTypes, typeOf(path)) }
+
+// MayBeShared reports whether a path is on a file system whose type does not tell whether other machines see it: FUSE,
+// which includes sshfs and virtiofs, or a directory that a virtual machine has from its host.
+func MayBeShared(path string) bool {
+	return slices.Contains([]uint32{unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, vboxsfMagic}, typeOf(path))
+}
+
+// typeOf returns the type of the file system on which a path is, or would be created.
+func typeOf(path string) uint32 {
 	var s unix.Statfs_t
 	for unix.Statfs(path, &s) != nil && path != filepath.Dir(path) {
 		path = filepath.Dir(path)
 	}
-	return slices.Contains(networkTypes, uint32(s.Type))
+	return uint32(s.Type)
 }
