@@ -53,7 +53,7 @@ func (b *board) takeSets(v state.View, changes []state.Change) {
 // sameForTasks reports whether two versions of a set let the same tasks run on the same nodes.
 func sameForTasks(a, b *state.VolumeSet) bool {
 	sameState := a.Open() == b.Open() && a.Behind() == b.Behind() && (a.Change == nil) == (b.Change == nil)
-	sameContent := a.Policy == b.Policy && slices.Equal(a.Volumes, b.Volumes)
+	sameContent := a.Policy == b.Policy && a.Unnamed == b.Unnamed && slices.Equal(a.Volumes, b.Volumes)
 	return a.Holder == b.Holder && sameState && sameContent
 }
 
@@ -93,7 +93,7 @@ func (b *board) retained(t *state.Task) bool {
 		if s.Holder != t.NodeID {
 			return false
 		}
-		retriesMove := s.Unnamed && s.Failed()
+		retriesMove := s.Unnamed && s.Failed() && !s.HasOnlyCaches(b.view.Node(s.Holder))
 		return s.Change != nil || s.Replicated() || retriesMove
 	})
 	return s != nil && !b.nodes[t.NodeID].node.Leaving

@@ -2,6 +2,7 @@ package sched
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,15 +19,38 @@ func (s *scenario) dataCommand(f []string) string {
 	case "rmvolume": // rmvolume NODE NAME
 		s.changeNode(f[1], func(n *state.Node) {
 			n.SetVolumes(slices.DeleteFunc(n.Volumes, func(v state.Volume) bool { return v.Name == f[2] }))
+			n.Paths = slices.DeleteFunc(n.Paths, func(p state.DataPath) bool { return p.Volume == f[2] })
 		})
 	case "write": // write NODE NAME: a task has changed the volume
 		s.changeNode(f[1], func(n *state.Node) { n.Volume(f[2]).Unchanged = false })
-	case "keep": // keep NODE SERVICE.SLOT [provisional|unused]: the node reports a kept volume at /data
+	case "keep": // keep NODE SERVICE.SLOT [provisional|unused] [PATH]: the node reports a kept volume, by default at /data
 		service, slot, _ := strings.Cut(f[2], ".")
 		p := state.DataPath{Kind: state.PathKept, Path: "/data", Service: service, Volume: f[2] + ".unnamed-00000000"}
 		p.Slot, _ = strconv.Atoi(slot)
-		p.Unused, p.Provisional = len(f) > 3, slices.Contains(f, "provisional")
+		p.Provisional = slices.Contains(f, "provisional")
+		p.Unused = p.Provisional || slices.Contains(f, "unused")
+		p.Created = s.clock.Now().Unix()
+		if at := f[len(f)-1]; path.IsAbs(at) {
+			p.Path, p.Volume = at, fmt.Sprintf("%s.unnamed-%08d", f[2], len(at))
+		}
 		s.keep(f[1], p)
+	case "level": // level old|new: whether the swarm has nodes of the last release
+		c := s.store.View().Cluster().Clone()
+		c.Level = map[string]int{"old": state.Oldest, "new": state.Level}[f[1]]
+		s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
+	case "forget": // forget VOLUME: `volume rm --force` of a volume that was on a removed node
+		c := s.store.View().Cluster().Clone()
+		c.LostVolumes = slices.DeleteFunc(c.LostVolumes, func(l state.LostVolume) bool { return l.Name == f[1] })
+		s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
+		s.applyAny(VolumePlanner(s.store.View(), s.clock.Now()).Removed(f[1], ""))
+	case "waits": // waits SERVICE: why its tasks have no node
+		var text string
+		for _, t := range s.store.View().TasksByService(s.store.View().ServiceByName(f[1]).ID) {
+			if t.NodeID == "" && live(t) {
+				text += strings.TrimPrefix(t.Status.Err, "pending task scheduling: ") + "\n"
+			}
+		}
+		return text
 	case "records":
 		rows := []string{"NODE\tSERVICE\tSLOT\tDATA"}
 		for _, n := range s.store.View().Nodes() {
@@ -57,7 +81,7 @@ func (w *world) keep(node string, p state.DataPath) {
 // arrive makes the holder of a set report a volume that has moved there.
 func (w *world) arrive(set *state.VolumeSet, volume string) {
 	w.makeVolume(set.Holder, state.Volume{Name: volume, Created: w.clock.Now()})
-	if !set.Unnamed {
+	if !state.IsKept(volume) {
 		return
 	}
 	from := w.store.View().Node(set.Last.From)

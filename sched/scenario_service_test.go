@@ -227,6 +227,9 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 	for _, v := range o["volume"] { // NAME[:ro] or NAME[:DRIVER OPTION=VALUE]
 		v, readOnly := strings.CutSuffix(v, ":ro")
 		m := mount.Mount{Type: mount.TypeVolume, Source: v, Target: "/" + v, ReadOnly: readOnly}
+		if v == "pg" {
+			m.Target = "/var/lib/postgresql"
+		}
 		if stack := spec.Labels[state.LabelStack]; stack != "" {
 			m.VolumeOptions = &mount.VolumeOptions{Labels: map[string]string{state.LabelStack: stack}}
 		}

@@ -158,7 +158,7 @@ func (s *scenario) command(f []string) string {
 			Unused: len(f) > 5,
 		})
 		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
-	case "rmvolume", "write", "keep", "records":
+	case "rmvolume", "write", "keep", "records", "level", "forget", "waits":
 		return s.dataCommand(f)
 	case "storage": // storage NAME OPTION=VALUE: a cluster volume
 		s.clusterVolume(f[1], f[2:])

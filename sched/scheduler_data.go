@@ -7,6 +7,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/internal/placement"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
@@ -233,7 +234,7 @@ func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 	if s.b.sets.count == 0 || service == nil {
 		return tasks
 	}
-	if len(r.volumes) == 0 && service.PreStart == nil {
+	if len(r.volumes) == 0 && service.PreStart == nil && !state.KeepsUnnamed(service.Spec.Labels) {
 		return tasks
 	}
 	sets := s.b.view.VolumeSets()

@@ -69,6 +69,8 @@ type controller struct {
 	// stopped is set once this process has stopped the running container, and adopted once it has looked for unnamed
 	// volumes to adopt (unnamed_adopt.go).
 	stopped, adopted bool
+	// notedDirectories is set once it has recorded the directories with the task's data (directories_data.go).
+	notedDirectories bool
 	// slow is set once the starting task has failed its health checks. patience fires when it has to be judged again.
 	slow     bool
 	patience <-chan time.Time
@@ -360,6 +362,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		if err := c.sandbox.attach(ctx); err != nil {
 			return err
 		}
+		c.noteDirectories()
 		_ = c.adoptUnnamed(ctx, found) // the next round tries again
 		select {
 		case <-ctx.Done():

@@ -174,9 +174,7 @@ func (nv *nodeVolumes) dataPaths(ctx context.Context) ([]state.DataPath, error) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	f := nv.owner.filter()
-	f.Add("label", state.LabelStack)
-	running, err := nv.engine.api.ContainerList(ctx, container.ListOptions{Filters: f})
+	running, err := nv.engine.api.ContainerList(ctx, container.ListOptions{Filters: nv.owner.filter()})
 	if err != nil {
 		return nil, wrap("list containers", err)
 	}
@@ -188,7 +186,8 @@ func (nv *nodeVolumes) dataPaths(ctx context.Context) ([]state.DataPath, error) 
 			continue
 		}
 		for _, m := range c.Mounts {
-			if m.RW && randomName.MatchString(m.Name) && inv.versions[m.Name] == nil {
+			isDropped := m.RW && randomName.MatchString(m.Name) && inv.versions[m.Name] == nil
+			if isDropped && (c.Labels[state.LabelStack] != "" || hidesVolume(m, c.Mounts)) {
 				dropped[service+m.Destination] =
 					state.DataPath{Kind: state.PathDropped, Path: m.Destination, Service: service}
 			}

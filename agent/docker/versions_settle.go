@@ -106,6 +106,8 @@ func (vv *volumeVersions) examine(ctx context.Context, inv *inventory, c *seed.V
 		return err
 	}
 	comparison := seed.Comparison{Seeded: record.Files, MountPoints: c.MountPoints, Thorough: !c.Running, Limit: 1}
+	isKept := c.Of.Name == ""
+	comparison.OnlyFiles = isKept // an entry script that fails may leave empty directories, which are no data
 	changes, err := vv.changesIn(ctx, inv, c, comparison)
 	if ctx.Err() != nil || errors.Is(err, task.ErrTemporary) {
 		return cmp.Or(context.Cause(ctx), err)
@@ -113,7 +115,8 @@ func (vv *volumeVersions) examine(ctx context.Context, inv *inventory, c *seed.V
 	if err != nil {
 		vv.log.Warn("a volume cannot be read, so it counts as changed", "volume", c.Volume, "err", err)
 	}
-	changed := err != nil || len(changes) > 0
+	hasArrived := isKept && c.Labels[labelSeedVersion] != "" // its set needs it, even if its files are gone by now
+	changed := err != nil || len(changes) > 0 || hasArrived
 	examined := !changed && !c.Running
 	if changed == c.Changed && examined == c.Examined && !c.Unknown {
 		return nil

@@ -206,10 +206,7 @@ const unnamed = `
 func (m *manual) otherPlaces(t *testing.T) {
 	shows, file := showing(t, m.Lab), m.block(t, "Directories that meshswarm creates", 0)+unnamed
 	m.only(t, 1)
-	if out := m.deploy(t, "old", fmt.Sprintf(file, "first")); !strings.Contains(out, "without a name at /usr/share/"+
-		"postgresql and "+pgdata+": a replica starts without its files") {
-		t.Errorf("deploy does not name the paths:\n%s", out)
-	}
+	m.deploy(t, "old", fmt.Sprintf(file, "first"))
 	m.note(t, "old_db", "directory")
 	m.note(t, "old_bare", "unnamed")
 	m.exec(t, "old_bare", "sh", "-c", "echo picture >/usr/share/postgresql/upload")

@@ -7,6 +7,7 @@ const nextRelease = "0.7"
 // together with the branches that ask for them. A row that other code asks for is a variable.
 var table = []*Feature{
 	InPlaceBackups,
+	UnnamedCopies,
 	InheritedHostnames,
 }
 
@@ -17,6 +18,9 @@ var InPlaceBackups = &Feature{
 
 // InheritedHostnames let a task with data have the host name of the task before it.
 var InheritedHostnames = &Feature{level: 7, name: "a host name that outlasts its task"}
+
+// UnnamedCopies lets unnamed volumes join the volume sets of named ones, and so have copies and a failover.
+var UnnamedCopies = &Feature{level: 7, name: "a copy of unnamed volumes", instead: "mount a named volume"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// pathProblems names the files of services that are not in named volumes, and are left behind, dropped or not copied.
+// pathProblems names the files of services that are not in named volumes, and are left behind or dropped.
 func pathProblems(
 	nodes []swarm.Node, services []swarm.Service, tasks map[string][]*swarm.Task, paths []state.NodePath,
 ) (out []Problem) {
@@ -33,17 +33,17 @@ func pathProblems(
 				out = append(out, p)
 			}
 		}
-		policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
 		for _, p := range paths {
 			if p.Service != s.Spec.Name {
 				continue
 			}
 			switch on := runsElsewhere(&s, tasks[s.ID], p); {
 			case p.Kind == state.PathKept && hasMoved(paths, on, p):
-			case p.Kind == state.PathDropped && isShield(&s.Spec, p.Path):
+			case p.Kind == state.PathDropped && p.KindFor(&s.Spec) == "":
+			case p.KindFor(&s.Spec) == state.DataCache:
 			case p.Kind == state.PathDropped:
-				add(Info, "path "+p.Path, "loses the files in %s whenever a task is replaced: if they matter, mount "+
-					"a named volume there", p.Path)
+				add(droppedSeverity(&s.Spec, p), "path "+p.Path, "loses the files in %s whenever a task is replaced: "+
+					"if they matter, mount a named volume there", p.Path)
 			case p.Kind == state.PathFork:
 				add(Warning, "volume "+p.Volume, "does not see what an earlier task wrote to %s on %s, because its "+
 					"successor had already started with another copy. Those files are in volume %s: save them with "+
@@ -69,20 +69,41 @@ func pathProblems(
 			case p.Kind == state.PathKept && isScaledAway(tasks[s.ID], p):
 				add(Info, "volume "+p.Volume, "no longer has replica %d, whose files in %s remain in volume %s on %s",
 					p.Slot, p.Path, p.Volume, names[p.NodeID])
-			case policy.Active():
-				add(Info, "path "+p.Path, "has files in %s that are not replicated: mount a named volume instead",
-					reason.Private(p.Path))
 			}
 		}
 	}
 	return out
 }
 
-// isShield reports whether a volume that ends with its task only shields the image's files from a project's mount, as
-// in /app/node_modules. A service that keeps its unnamed volumes drops one below such a mount for no other reason.
-func isShield(spec *swarm.ServiceSpec, at string) bool {
-	c := spec.TaskTemplate.ContainerSpec
-	return c != nil && state.KeepsUnnamed(spec.Labels) && state.IsBelowProject(c, at)
+// droppedSeverity returns how bad it is that the unnamed volume p ends with its task. It is worse if its files seem to
+// be in a named volume.
+func droppedSeverity(spec *swarm.ServiceSpec, p state.NodePath) string {
+	if p.HidesVolume(spec) {
+		return Warning
+	}
+	return Info
+}
+
+// copylessProblems names the running services that ask for copies, and have no volume with files to copy.
+func copylessProblems(services []swarm.Service, stats ownapi.Stats, now time.Time) (out []Problem) {
+	for _, s := range services {
+		policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
+		hasNamed := len(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)) > 0
+		runs := s.ServiceStatus != nil && s.ServiceStatus.RunningTasks > 0
+		if !policy.Active() || hasNamed || !runs || now.Sub(s.UpdatedAt) < slowStart {
+			continue
+		}
+
+		hasData := func(p state.NodePath) bool { return p.KindFor(&s.Spec) == state.DataUnnamed }
+		if !slices.ContainsFunc(stats.Paths, hasData) {
+			out = append(out, Problem{
+				Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "copies",
+				Text:    "asks for copies, but has no files in a volume: mount a named volume where it keeps its data",
+				Command: "meshswarm service inspect " + s.Spec.Name,
+			})
+		}
+	}
+	return out
 }
 
 // runsElsewhere returns the node on which the task that owns a path now runs, if that is not the path's node; else "".

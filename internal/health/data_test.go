@@ -29,8 +29,7 @@ func TestPathProblems(t *testing.T) {
 			"earlier files in /data: they are on old, in volume v. Save them with `meshswarm volume export`; to " +
 			"go on with them, mount a volume there that has `name: v` in the top-level volumes | meshswarm service " +
 			"ps db"}},
-		"not in the copies": {state.PathDirectory, "n", state.LabelVolumeCopies, []string{"info service db has files " +
-			"in /data that are not replicated: mount a named volume instead | meshswarm service ps db"}},
+		"a replicated kept volume": {state.PathKept, "n", state.LabelVolumeCopies, nil},
 		"not kept": {state.PathDropped, "n", "", []string{"info service db loses the files in /data " +
 			"whenever a task is replaced: if they matter, mount a named volume there | meshswarm service ps db"}},
 	} {

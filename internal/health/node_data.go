@@ -14,7 +14,11 @@ import (
 // both read from that node.
 func DataOfNode(n *swarm.Node, stats ownapi.Stats) (out []string) {
 	if n.Status.State != swarm.NodeStateDown {
-		return append(DataOn(n.ID, stats.Volumes, stats.VolumeSets...), PathsOn(n.ID, stats.Paths)...)
+		paths := slices.DeleteFunc(slices.Clone(stats.Paths), func(p state.NodePath) bool { // DataOn has those
+			return slices.ContainsFunc(stats.VolumeSets,
+				func(s *state.VolumeSet) bool { return !s.Unnamed && slices.Contains(s.Volumes, p.Volume) })
+		})
+		return append(DataOn(n.ID, stats.Volumes, stats.VolumeSets...), PathsOn(n.ID, paths)...)
 	}
 	var copied []string
 	for _, s := range stats.VolumeSets {

@@ -4,6 +4,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,15 +39,19 @@ func Renewal(labels map[string]string) string {
 	return ""
 }
 
-// UnnamedWait is how long a task waits for the node with its unnamed volume, without LabelVolumeWait.
-const UnnamedWait = time.Minute
+// IsRenewedAfter reports whether a service with these labels has got new unnamed volumes after a time. A renewal has
+// its time as the generation.
+func IsRenewedAfter(labels map[string]string, at time.Time) bool {
+	renewed, _ := strconv.ParseInt(Renewal(labels), 10, 64)
+	return renewed > 0 && renewed >= at.Unix()
+}
 
 // PathKind says where the files of a DataPath are.
 type PathKind string
 
 // The kinds of a DataPath.
 const (
-	PathDirectory PathKind = "directory" // of the node, which the swarm has created for a bind mount
+	PathDirectory PathKind = "directory" // of the node: created for a bind mount, or with a service's own data
 	PathKept      PathKind = "kept"      // an unnamed volume that the slot's next task on this node gets, too
 	PathDropped   PathKind = "dropped"   // an unnamed volume that ends with its task
 	// PathFork is a volume that a task has changed while its successor already ran with another version. No task mounts
@@ -159,7 +164,7 @@ func Binds(c *swarm.ContainerSpec) (binds []mount.Mount) {
 	return binds
 }
 
-// TiedByDirectories reports whether a service stays with the directories that the swarm has created for it.
+// TiedByDirectories reports whether a service stays with the directories that nodes report (PathDirectory).
 func TiedByDirectories(s *Service) bool {
 	waits, _ := WaitsForVolumes(s)
 	return waits && s.Spec.Labels[LabelSharedBinds] != "true"

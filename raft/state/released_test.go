@@ -18,6 +18,7 @@ var unreleased = map[string]string{
 	"cluster KeptHostnames": "sched records names only with feature.InheritedHostnames",
 	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
 	"node MachinePaths":     "agent/dispatch stores the report only with feature.InPlaceBackups",
+	"volumeset Caches":      "sched/volumeset sets it only with feature.UnnamedCopies",
 	"volumeset InPlace":     "sched/volumeset creates such sets only with feature.InPlaceBackups",
 	"volumeset Paths":       "only a set that is InPlace has any",
 }

@@ -137,9 +137,13 @@ func bindKind(spec *swarm.ServiceSpec, d Data, paths []DataPath) DataKind {
 // cacheDirs are the directories in a container whose files a service can do without.
 var cacheDirs = []string{"/run", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"}
 
+func isCachePath(at string) bool {
+	return slices.ContainsFunc(cacheDirs, func(dir string) bool { return strings.HasPrefix(at+"/", dir+"/") })
+}
+
 // unnamedKind returns the kind of the service's unnamed volume at one of a node's paths, or "" if it has no data there.
 func unnamedKind(spec *swarm.ServiceSpec, p DataPath) DataKind {
-	isCache := slices.ContainsFunc(cacheDirs, func(dir string) bool { return strings.HasPrefix(p.Path+"/", dir+"/") })
+	isCache := isCachePath(p.Path)
 
 	switch {
 	case p.Kind == PathDropped && p.Service == spec.Name && !isCache && !isShield(spec, p.Path):

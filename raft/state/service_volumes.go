@@ -128,6 +128,14 @@ func LostWith(v View, nodeID string, now time.Time) []LostVolume {
 			x := Volume{Name: p.Path, Service: s.Spec.Name, Slot: p.Slot}
 			lost = append(lost, LostVolume{Volume: x, Node: n.Name(), Removed: now})
 		}
+		for _, d := range NeededUnnamed(&s.Spec, n) {
+			set := v.VolumeSetOf(d.Volume)
+			hasLeft := set != nil && set.Holder != nodeID
+			if x := n.Volume(d.Volume); x != nil && !hasLeft && !s.PendingDelete {
+				kept := Volume{Name: x.Name, Service: s.Spec.Name, Slot: d.Slot, Created: x.Created, Stack: x.Stack, ID: x.ID}
+				lost = append(lost, LostVolume{Volume: kept, Node: n.Name(), Removed: now})
+			}
+		}
 	}
 	return lost[max(0, len(lost)-MaxVolumes):]
 }

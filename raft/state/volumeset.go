@@ -28,8 +28,10 @@ type VolumeSet struct {
 	Migrating []string  `json:"Migrating,omitempty"`
 	Migration Migration `json:"Migration,omitzero"`
 	// Unnamed is set if the volumes are kept volumes that move with the slot of the only user. Such a set has no
-	// policy unless it is BackupOnly, and no named volume joins it.
+	// policy unless it is BackupOnly, and no named volume joins it. Other sets may have kept volumes, too (KeptOf).
 	Unnamed bool `json:"Unnamed,omitempty"`
+	// Caches is set for an Unnamed set whose volumes are all a DataCache. See HasOnlyCaches.
+	Caches bool `json:"Caches,omitempty"`
 	// InPlace is set if the set only backs up what Holder has: its own volume of a name that other nodes may use too,
 	// or paths of its machine. Such a set is BackupOnly, never moves, and has no say in where tasks run. Its Volumes
 	// are unique only on Holder, so VolumeSetOn finds it, and VolumeSetOf does not.

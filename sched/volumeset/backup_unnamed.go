@@ -57,6 +57,9 @@ func (p *Planner) adjustKept(s *state.VolumeSet) {
 		return
 	}
 	s.Volumes = slices.DeleteFunc(s.Volumes, func(name string) bool {
+		if holder.Volume(name) == nil && s.IsAwaitedBy(&services[0].Spec) {
+			return false // its task waits for a restore
+		}
 		return !slices.ContainsFunc(holder.Paths,
 			func(path state.DataPath) bool { return path.Volume == name && path.KeptFor(&services[0].Spec) })
 	})

@@ -168,7 +168,7 @@ func (p *Planner) uses(t *state.Task, s *state.VolumeSet) bool {
 
 // Mounts reports whether a task that has a node mounts a volume of a set.
 func Mounts(v state.View, t *state.Task, s *state.VolumeSet) bool {
-	if s.MovesWith(t) {
+	if s.MovesWith(t) || len(s.KeptOf(t)) > 0 {
 		return true
 	}
 	r := v.Revision(t.ServiceID, t.SpecVersion)
@@ -236,8 +236,11 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 		case s.Arriving:
 		case holder.Disk.Err != "" && s.Policy.Failover > 0:
 			p.failOver(s) // its lease is no longer renewed then, and the target waits for the end of that
+		case ready(holder) && hasAll(holder, s.Volumes) && p.followSibling(s, holder):
 		case isDraining && s.Replicated() && hasAll(holder, s.Volumes):
 			p.drain(s)
+		case s.Policy.Failover > 0 && !p.whyIncomplete(s).Empty():
+			p.problem(s, noFailover, p.whyIncomplete(s))
 		}
 		return nil
 	}
@@ -259,7 +262,7 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 	case s.Policy.Failover == 0 || !isLost:
 	case p.isStopped(s): // nothing needs the volumes, and the holder may return before anything does
 		p.problem(s, noFailover, "its stack is stopped")
-	case holder == nil || p.due(p.waitEnds(s).Add(-ahead)):
+	case holder == nil || !p.whyIncomplete(s).Empty() || p.due(p.waitEnds(s).Add(-ahead)):
 		p.failOver(s)
 	default:
 		p.announceWait(s)
@@ -392,9 +395,14 @@ func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy 
 	return newest
 }
 
-// failOver begins a failover, if a copy is new enough. If the holder has shut down cleanly, only its final snapshot is
-// new enough.
+// failOver begins a failover, if the set has all data of its tasks, and a copy is new enough. If the holder has shut
+// down cleanly, only its final snapshot is new enough.
 func (p *Planner) failOver(s *state.VolumeSet) {
+	if why := p.whyIncomplete(s); !why.Empty() {
+		p.problem(s, noFailover, why)
+		return
+	}
+
 	heard := p.lastHeard(s)
 	oldest := heard.Add(-s.MaxCopyAge())
 	var why []reason.Message

@@ -32,14 +32,16 @@ func asks(s *state.Service) bool {
 func (p *Planner) findPlaces() {
 	p.places = map[string][]*place{}
 	known := map[string][]int{}
-	for _, s := range p.View.VolumeSets() {
+	sets := p.View.VolumeSets()
+	for _, s := range sets {
 		for _, u := range s.Users {
 			known[u.Service] = append(known[u.Service], u.Slot)
 		}
 	}
 	for _, s := range p.View.Services() {
 		c := s.Spec.TaskTemplate.ContainerSpec
-		if s.PendingDelete || len(state.LocalVolumes(c)) == 0 {
+		mayHaveKept := state.KeepsUnnamed(s.Spec.Labels) && len(sets) > 0
+		if s.PendingDelete || (len(state.LocalVolumes(c)) == 0 && !mayHaveKept) {
 			continue
 		}
 		newest := map[int]*state.Task{}
@@ -59,6 +61,9 @@ func (p *Planner) findPlaces() {
 			task := &state.Task{ServiceID: s.ID, ServiceName: s.Spec.Name, Slot: slot}
 			at := &place{service: s, slot: slot}
 			at.volumes = state.TaskVolumes(task, c, s.Spec.Labels, swarm.NodeDescription{})
+			if mayHaveKept {
+				at.volumes = append(at.volumes, keptInSets(sets, task, at.volumes)...)
+			}
 			key := strings.Join(at.volumes, "/")
 			if slices.Contains(seen, key) {
 				continue
@@ -195,6 +200,9 @@ func (p *Planner) adjustVolumes(s *state.VolumeSet, taken map[string]bool) {
 	}
 	onlyForBackup := p.onlyForBackup(s)
 	p.joinVolumes(s, taken, func(name string) bool { return !onlyForBackup || p.backsUp(name, holder) })
+	p.joinKept(s, taken, func(service *state.Service, d state.Data) bool {
+		return !onlyForBackup || (backsUpKept(service) && d.Backup(service.Spec.Labels) == state.BackupAlways)
+	})
 }
 
 // joinVolumes is the part of adjustVolumes that adds volumes, if they are accepted.

@@ -36,25 +36,15 @@ func (notFound) Unwrap() error   { return state.ErrNotFound }
 // Move returns the change that begins to move a volume, with the others of its set. The errors are for users.
 func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	p.findPlaces()
-	s := p.View.VolumeSetOf(volume).Clone()
-	op := state.Op{Action: state.Update}
-	if s == nil {
-		on := p.having(volume)
-		if len(on) == 0 {
-			return op, notFound("no node has a local volume " + volume + ": see `meshswarm volume ls`")
-		}
-		s, op.Action = p.keptSet(on[0], volume), state.Create
-		if s == nil {
-			s = p.newSet(on[0], volume, map[string]bool{})
-			p.adjustPolicy(s)
-		}
-		for _, name := range s.Volumes {
-			if on := p.having(name); len(on) > 1 {
-				return op, severalVolumes(name, on)
-			}
-		}
+	s, isNew, err := p.setToMove(volume)
+	if err != nil {
+		return state.Op{}, err
 	}
-	op.Object, op.Expected = s, s.Modified
+
+	op := state.Op{Action: state.Update, Object: s, Expected: s.Modified}
+	if isNew {
+		op.Action = state.Create
+	}
 	if c := s.Change; c != nil && c.Kind == state.ChangeMove && c.To == to.ID {
 		return op, nil
 	}
@@ -69,11 +59,7 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 		return op, fmt.Errorf("volume %s is on node %s, which is not ready: wait for it, or continue from a copy with "+
 			"`meshswarm volume restore %[1]s`", volume, p.name(s.Holder))
 	}
-	if s.Unnamed {
-		if err := p.checkAlone(s, to); err != nil {
-			return op, err
-		}
-	} else if s.BackupOnly {
+	if !s.Unnamed && !isNew {
 		if err := p.takeAlong(s); err != nil {
 			return op, err
 		}
@@ -95,6 +81,11 @@ func (p *Planner) leftBehind(s *state.VolumeSet) reason.Message {
 			return reason.Sprintf("service %s also has files in the directory %s, which would stay behind: make "+
 				"that a volume, or set the label %s=true to move without it", service.Spec.Name,
 				reason.Private(dirs[0].Path), state.LabelSharedBinds)
+		}
+		for _, path := range cmp.Or(p.View.Node(s.Holder), &state.Node{}).Paths {
+			if path.HidesVolume(&service.Spec) {
+				return reason.Sprintf("service %s %s", service.Spec.Name, whyHidden(path))
+			}
 		}
 	}
 	return reason.Message{}

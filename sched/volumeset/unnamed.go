@@ -2,7 +2,6 @@ package volumeset
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -13,7 +12,7 @@ import (
 
 // A kept volume is an unnamed volume that a slot keeps for its next task. Nobody has chosen its node, so it follows its
 // task: off a drained node, and after the task's named volumes. It moves in a set of its own (state.VolumeSet.Unnamed),
-// which ends after the move.
+// which ends after the move. kept.go has the kept volumes that join the set of the named ones instead.
 
 // keptSlots returns the slots that have kept volumes on a node, according to its records.
 func keptSlots(n *state.Node) (slots []state.VolumeUser) {
@@ -28,8 +27,8 @@ func keptSlots(n *state.Node) (slots []state.VolumeUser) {
 // hasKeptToMove reports whether a node is drained, and has kept volumes.
 func hasKeptToMove(n *state.Node) bool { return drained(n) && len(keptSlots(n)) > 0 }
 
-// keptVolumes returns the kept volumes with data that a slot has on a node, and that are in no set. A volume with an
-// engine's random name is left out: its node replaces it once its task has stopped.
+// keptVolumes returns the kept volumes with data that a slot has on a node, and that are in no set, nor about
+// to join one. A volume with an engine's random name is left out: its node replaces it once its task has stopped.
 func (p *Planner) keptVolumes(n *state.Node, slot state.VolumeUser) (names []string) {
 	service := p.View.ServiceByName(slot.Service)
 	if service == nil || service.PendingDelete {
@@ -41,7 +40,8 @@ func (p *Planner) keptVolumes(n *state.Node, slot state.VolumeUser) (names []str
 		if !ofSlot || !movable {
 			continue
 		}
-		if !path.Unused && p.View.VolumeSetOf(path.Volume) == nil {
+		isFree := p.View.VolumeSetOf(path.Volume) == nil && !p.willJoin(path.Volume, n, service)
+		if path.KindFor(&service.Spec) != "" && isFree {
 			names = append(names, path.Volume)
 		}
 	}
@@ -58,10 +58,10 @@ func (p *Planner) unnamedSet(n *state.Node, slot state.VolumeUser, volumes []str
 }
 
 // planUnnamed creates the sets for kept volumes that have to begin a move, or are backed up.
-func (p *Planner) planUnnamed() {
+func (p *Planner) planUnnamed(taken map[string]bool) {
 	for _, n := range p.View.Nodes() {
 		for _, slot := range keptSlots(n) {
-			volumes := p.keptVolumes(n, slot)
+			volumes := slices.DeleteFunc(p.keptVolumes(n, slot), func(name string) bool { return taken[name] })
 			if len(volumes) == 0 || !ready(n) || p.hasKeptSet(n, slot) {
 				continue
 			}
@@ -78,10 +78,16 @@ func (p *Planner) planUnnamed() {
 
 // stepUnnamed is step for an unnamed set that is not moving.
 func (p *Planner) stepUnnamed(s *state.VolumeSet) (others []state.Op) {
+	if p.handKeptOver(s) {
+		return nil
+	}
+
 	p.backUpKept(s)
 	if s.BackupOnly {
 		p.adjustKept(s)
 	}
+	s.Caches = p.joinsKept() && len(s.Volumes) > 0 && s.HasOnlyCaches(p.View.Node(s.Holder))
+
 	switch holder := p.View.Node(s.Holder); {
 	case len(s.Volumes) == 0:
 	case holder == nil && !s.Arriving && !s.BackupOnly:
@@ -179,7 +185,9 @@ func (p *Planner) namedVolumes(s *state.VolumeSet, service *state.Service) []str
 // fail.
 func (p *Planner) otherData(s *state.VolumeSet, service *state.Service) (movedTo string, stays bool) {
 	holder := p.View.Node(s.Holder)
-	for _, name := range p.namedVolumes(s, service) {
+	named := p.namedVolumes(s, service)
+	task := &state.Task{ServiceName: service.Spec.Name, Slot: s.Users[0].Slot}
+	for _, name := range append(named, keptInSets(p.View.VolumeSets(), task, named)...) {
 		set := p.View.VolumeSetOf(name)
 		if set != nil && set.Holder != s.Holder {
 			return set.Holder, false
@@ -241,19 +249,6 @@ func (p *Planner) keptSet(n *state.Node, volume string) *state.VolumeSet {
 			s := p.unnamedSet(n, slot, append(p.keptVolumes(n, slot), volume))
 			s.ID = p.NewID()
 			return s
-		}
-	}
-	return nil
-}
-
-// checkAlone returns an error if the task of an unnamed set also has named volumes on the holder.
-func (p *Planner) checkAlone(s *state.VolumeSet, to *state.Node) error {
-	for _, service := range p.services(s) {
-		for _, name := range p.namedVolumes(s, service) {
-			if p.View.Node(s.Holder).Volume(name) != nil {
-				return fmt.Errorf("service %s also mounts volume %s: run `meshswarm volume move %[2]s --to %s`, and "+
-					"its unnamed volumes follow", service.Spec.Name, name, to.Name())
-			}
 		}
 	}
 	return nil

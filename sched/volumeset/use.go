@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/database"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -29,7 +30,8 @@ func (p *Planner) findPassive(s *state.VolumeSet) {
 	for _, name := range s.Volumes {
 		v := holder.Volume(name)
 		isWritable := slices.ContainsFunc(p.places[name], func(at *place) bool { return at.writes(name) })
-		isPassive := !isWritable || (v != nil && v.Unchanged)
+		isWritable = isWritable || isKeptData(holder, name)
+		isPassive := !isWritable || (v != nil && v.Unchanged) || p.isBesideDatabase(s, name)
 		// A new holder reports every volume as changed, until a task has brought the seed to compare it with.
 		if !isPassive && slices.Contains(before, name) && !p.runsWith(name, holder) {
 			isPassive, p.plan.Tasks = true, true
@@ -38,6 +40,30 @@ func (p *Planner) findPassive(s *state.VolumeSet) {
 			s.Passive = append(s.Passive, name)
 		}
 	}
+}
+
+// isBesideDatabase reports whether a volume is one of several in which a PostgreSQL server may keep its files: its
+// kept volumes, and the mounts that they cover or lie beside. The server uses one, and the others must not stop its
+// WAL.
+func (p *Planner) isBesideDatabase(s *state.VolumeSet, volume string) bool {
+	isOtherWriter := func(at *place) bool {
+		data := state.DataOf(&at.service.Spec, nil)
+		isForDatabase := func(d state.Data) bool { return d.Volume == volume && database.IsDataDir(d.Target) }
+		hasKept := len(s.KeptOf(&state.Task{ServiceName: at.service.Spec.Name, Slot: at.slot})) > 0
+
+		if state.IsKept(volume) {
+			mountsDataDir := slices.ContainsFunc(data, func(d state.Data) bool { return database.IsDataDir(d.Target) })
+			return !mountsDataDir && !database.IsPostgres(at.service.Spec.TaskTemplate.ContainerSpec.Image)
+		}
+		return at.writes(volume) && (!hasKept || !slices.ContainsFunc(data, isForDatabase))
+	}
+	return len(p.places[volume]) > 0 && !slices.ContainsFunc(p.places[volume], isOtherWriter)
+}
+
+// isKeptData reports whether a slot keeps a node's volume for more than a cache. A new holder may not have said yet.
+func isKeptData(n *state.Node, volume string) bool {
+	isCache := func(path state.DataPath) bool { return path.Volume == volume && path.IsCacheFor(nil) }
+	return state.IsKept(volume) && !slices.ContainsFunc(n.Paths, isCache)
 }
 
 // runsWith reports whether a service that mounts a volume has a running task on a node.

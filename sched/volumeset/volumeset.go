@@ -84,16 +84,21 @@ func (p *Planner) Plan() Plan {
 				p.plan.Tasks = true
 				continue
 			}
-			s := p.newSet(holder, name, taken)
-			p.step(s, taken)
-			p.guard(s)
-			p.recordUse(s)
-			p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
+			p.create(p.newSet(holder, name, taken), taken)
 		}
 	}
+	p.planKept(taken)
 	p.planBackups(taken)
-	p.planUnnamed()
+	p.planUnnamed(taken)
 	return p.plan
+}
+
+// create adds a new set to the plan.
+func (p *Planner) create(s *state.VolumeSet, taken map[string]bool) {
+	p.step(s, taken)
+	p.guard(s)
+	p.recordUse(s)
+	p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 }
 
 // mayNeedSet reports whether a service, a drained node or the swarm's backup may call for a new set.
@@ -122,6 +127,7 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	before := state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
 	p.adjustVolumes(s, taken)
 	p.releaseVolumes(s)
+	p.releaseKept(s)
 	usedSwarmStore := s.Policy.OffSite == state.SwarmStore
 	released := p.adjustPolicy(s)
 	holder := p.View.Node(s.Holder)

@@ -195,8 +195,6 @@ func (d *memoryDisk) Pause(_ context.Context, names []string) (resume func(), _ 
 	return func() { add(-1) }, nil
 }
 
-func (d *memoryDisk) Hiding(context.Context, []string) ([]disk.Hidden, error) { return nil, nil }
-
 func (d *memoryDisk) OpenWAL(context.Context, []string) (volume.WALReader, error) {
 	return nil, errNeedsLab
 }

@@ -44,10 +44,6 @@ func (s *set) failChange(ctx context.Context, v *state.VolumeSet, err error) {
 // send is the holder's end of a move. It copies the volumes to the target while their tasks run, and a last time when
 // the leader has advanced the move to PhaseFinishing.
 func (s *set) send(ctx context.Context, v *state.VolumeSet) {
-	if err := s.covered(ctx, v); err != nil {
-		s.failChange(ctx, v, err)
-		return
-	}
 	conn, err := s.dialTarget(ctx, v.Change)
 	until := time.Now().Add(meetTime)
 	for err != nil && time.Now().Before(until) && ctx.Err() == nil {

@@ -28,22 +28,6 @@ const (
 	checkOffSite = "maintain the off-site snapshots"
 )
 
-// coverAll names the fault that covered finds.
-const coverAll = "copy all files"
-
-// covered returns an error if files that seem to be in a volume are not, because a task's image declares a VOLUME at a
-// path inside it. They are then in no snapshot, and a move would delete them with their container.
-func (s *set) covered(ctx context.Context, v *state.VolumeSet) error {
-	hidden, err := s.n.cfg.Disk.Hiding(ctx, v.Volumes)
-	if err != nil || len(hidden) == 0 {
-		return err
-	}
-	h := hidden[0]
-	return reason.Errorf("the image of container %s declares %s as a VOLUME, so the files there are not in volume "+
-		"%s: save them with `meshswarm service exec`, and mount the volume at %[2]s",
-		reason.Private(h.Container), h.Path, h.Volume)
-}
-
 // repository returns the node's own repository of the set.
 func (s *set) repository() *snapshot.Repository {
 	s.mu.Lock()
@@ -136,7 +120,6 @@ func (s *set) tellFailure(v *state.VolumeSet, err error) {
 // takeSnapshots takes the holder's snapshots on time and on request, and applies the retention.
 func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	defer s.fault(checkOwn, nil)
-	defer s.fault(coverAll, nil)
 	every := v.Policy.Every
 	var wait time.Duration
 	var pace *pace
@@ -168,7 +151,6 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 			_ = ctxtime.Sleep(ctx, min(every, minRetry))
 			continue
 		}
-		s.fault(coverAll, s.covered(ctx, v))
 		s.tellFailure(v, err)
 		if errors.Is(err, syscall.ENOSPC) || s.repository().Tight() {
 			s.shed(ctx, v)

@@ -267,7 +267,7 @@ func tasksOf(s *state.VolumeSet, a state.Assignments, self string) (tasks []stat
 
 // mounts reports whether a task mounts a volume of a set.
 func mounts(t state.AssignedTask, s *state.VolumeSet, hostname string) bool {
-	if s.BackupOnly && s.MovesWith(&t.Task) {
+	if (s.BackupOnly && s.MovesWith(&t.Task)) || len(s.KeptOf(&t.Task)) > 0 {
 		return true
 	}
 	node := swarm.NodeDescription{Hostname: hostname}

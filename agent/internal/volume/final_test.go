@@ -2,7 +2,6 @@ package volume
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"net"
 	"net/netip"
@@ -13,7 +12,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -129,19 +127,6 @@ func TestFlushToAKeeperThatStops(t *testing.T) {
 	if err := <-flushed; errorText(err) != "volume data-1: mute does not answer" {
 		t.Error(err)
 	}
-}
-
-// Files in an image's VOLUME below a volume's mount are in no snapshot, and a move would delete them.
-func TestFilesOutsideOfTheVolume(t *testing.T) {
-	w := newTestSwarm(t, nil)
-	d := w.disks["self"]
-	d.with(func() { d.hidden = []disk.Hidden{{Container: "db", Path: "/db/data", Volume: "data-1"}} })
-	const remedy = "mount the volume at /db/data"
-	w.await("the warning", func(s *state.VolumeSet) bool { return strings.Contains(fmt.Sprint(s.Faults), remedy) })
-	w.update(func(s *state.VolumeSet) {
-		s.Change = &state.HolderChange{ID: "m", Kind: state.ChangeMove, From: "self", To: "absent"}
-	})
-	w.await("the refusal", func(s *state.VolumeSet) bool { return strings.Contains(s.Change.Err, remedy) })
 }
 
 // stack rm removes the secret with the service, maybe before a new holder has taken any snapshot.

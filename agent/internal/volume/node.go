@@ -32,7 +32,6 @@ type Disk interface {
 	Describe(ctx context.Context, names []string) ([]disk.Volume, error)
 	Capture(ctx context.Context, o disk.CaptureOptions, sink snapshot.Sink) (disk.Captured, error)
 	Scan(ctx context.Context, names []string, sink snapshot.Sink) error
-	Hiding(ctx context.Context, names []string) ([]disk.Hidden, error)
 	Pause(ctx context.Context, names []string) (resume func(), err error)
 	Send(ctx context.Context, conn net.Conn, o disk.SendOptions) error
 	Receive(ctx context.Context, conn net.Conn, tag string, names []string) error

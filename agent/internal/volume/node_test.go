@@ -40,7 +40,6 @@ type fakeDisk struct {
 	paused   bool
 	missing  error // of Describe
 	removed  bool  // the engine has lost the sealed volumes
-	hidden   []disk.Hidden
 	sealed   []string
 	looks    int // the calls of Sealed
 	settled  []string
@@ -88,11 +87,6 @@ func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapsh
 			sink.Entry(&snapshot.Entry{Path: dir + "/global/pg_control", Type: snapshot.File}))
 	}
 	return disk.Captured{Time: time.Now(), Pause: c.Pause, Size: int64(len(data))}, errors.Join(err, sink.End())
-}
-
-func (d *fakeDisk) Hiding(context.Context, []string) (hidden []disk.Hidden, _ error) {
-	d.with(func() { hidden = d.hidden })
-	return hidden, nil
 }
 
 func (d *fakeDisk) Pause(context.Context, []string) (func(), error) {

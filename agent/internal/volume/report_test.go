@@ -30,16 +30,6 @@ func TestOwnErrorIsPublic(t *testing.T) {
 	}
 }
 
-func TestFaultKeepsItsMarks(t *testing.T) {
-	w := newTestSwarm(t, nil)
-	d := w.disks["self"]
-	d.with(func() { d.hidden = []disk.Hidden{{Container: "db", Path: "/db/data", Volume: "data-1"}} })
-	const want = "it cannot copy all files: the image of container ? declares /db/data as a VOLUME"
-	w.await("the fault", func(s *state.VolumeSet) bool {
-		return len(s.Faults) > 0 && strings.Contains(publicParts(s, s.Faults[0].Err), want)
-	})
-}
-
 func TestFileNameIsPrivate(t *testing.T) {
 	w := withPostgres(t, state.WALAlone, func(p *fakePostgres) { p.found.Other = "data-1/upload" })
 	s := w.await("the reason", func(s *state.VolumeSet) bool { return strings.Contains(s.Status.NoWAL, "upload") })

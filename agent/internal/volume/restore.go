@@ -22,7 +22,7 @@ import (
 
 // prepareRestore fetches and verifies the snapshot while the tasks still run.
 func (s *set) prepareRestore(ctx context.Context, v *state.VolumeSet) {
-	err := cmp.Or(checkReplaceable(v), s.covered(ctx, v))
+	err := checkReplaceable(v)
 	if err == nil {
 		err = s.fetchWhole(ctx, v)
 	}

@@ -93,8 +93,9 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 			to.settled(report, h.ID, nil)
 			return 0, nil
 		}
-		beginsRun := h.Run() != "" && h.Run() != to.last.Run() // no WAL follows until it has arrived
-		isUrgent := final.snapshot == h.ID || beginsRun
+		beginsRun := h.Run() != "" && h.Run() != to.last.Run()                // no WAL follows until it has arrived
+		isNew := func(x snapshot.Volume) bool { return !to.last.Has(x.Name) } // no earlier snapshot restores the set
+		isUrgent := final.snapshot == h.ID || beginsRun || slices.ContainsFunc(h.Volumes, isNew)
 		if wait := time.Until(to.at.Add(to.v.Policy.OffSiteEvery)); wait > 0 && !isUrgent {
 			return wait, nil
 		}

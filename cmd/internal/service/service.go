@@ -56,6 +56,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 	if err != nil {
 		return err
 	}
+	keepUnnamed(&spec)
 	if _, err := CheckSites(c.Context, node, nil, spec); err != nil {
 		return err
 	}

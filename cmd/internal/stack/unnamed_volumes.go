@@ -200,39 +200,3 @@ func possibleData(spec *swarm.ServiceSpec, unnamed []string) string {
 	}
 	return ""
 }
-
-// noteUnnamed says what becomes of a service's unnamed volumes. If the service has another volume for its data, it
-// names only those with files, because an image may declare more volumes than it uses.
-func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) error {
-	c := s.Spec.TaskTemplate.ContainerSpec
-	paths, _ := plan.unnamedPaths(ctx, c)
-	if keepsImageFiles(&s.Spec) {
-		paths = withoutShields(c, paths)
-	}
-	if len(paths) == 0 || state.ModeOf(s.Spec.Mode).Job() {
-		return nil
-	}
-	kept, err := plan.keptWithData(ctx, s)
-	kept = slices.DeleteFunc(kept, func(p state.NodePath) bool { return !p.KeptFor(&s.Spec) })
-	hasDataVolume := slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), func(m mount.Mount) bool {
-		return m.Source != "" && !state.IsSeeded(m)
-	})
-	if keepsImageFiles(&s.Spec) && hasDataVolume && len(kept) == 0 {
-		return err
-	}
-	what := "every update and restart drops the files there"
-	switch {
-	case keepsImageFiles(&s.Spec):
-		what = "a replica starts without its files if its node is lost for a minute"
-	case state.KeepsUnnamed(s.Spec.Labels):
-		what = "unless the image has files there, they are kept on one node, but are not replicated"
-	}
-	target, volume := paths[0], "NAME"
-	if len(kept) > 0 {
-		target = kept[0].Path
-		volume = "`NAME: {name: " + kept[0].Volume + "}`, which has the present files,"
-	}
-	plan.note("%sservice %s has a volume without a name at %s: %s; for data that matters, write `NAME:%s`, and add %s "+
-		"to the top-level volumes", at(s), s.Spec.Name, strings.Join(paths, " and "), what, target, volume)
-	return err
-}

@@ -91,7 +91,7 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 		{what: "a new volume", files: "a: {image: a, volumes: ['data:/html']}", want: "volume create s_data"},
 		{what: "no files yet", files: "a: {image: a, volumes: ['data:/html']}", unused: true},
 		{what: "an empty one beside the data", files: "a: {image: a, volumes: [/html, 'data:/data']}", unused: true},
-		{what: "another path", files: "a: {image: a, volumes: [/html, 'data:/data']}", want: "`NAME: {name: kept}`"},
+		{what: "another path", files: "a: {image: a, volumes: [/html, 'data:/data']}"},
 	} {
 		var said strings.Builder
 		kept := state.DataPath{Kind: state.PathKept, Path: "/html", Service: "s_a", Volume: "kept", Unused: c.unused}
@@ -103,9 +103,6 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 		plan.applyDefaults()
 		if err := plan.checkKept(t.Context(), s); err != nil {
 			said.WriteString(err.Error())
-		}
-		if err := plan.noteUnnamed(t.Context(), s); err != nil {
-			t.Fatal(err)
 		}
 		if got := said.String(); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)

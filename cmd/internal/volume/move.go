@@ -63,6 +63,9 @@ func moveCommand(p *command.Program) *cli.Command {
 			if err != nil || detach {
 				return err
 			}
+			if len(set.Volumes) > 0 && !slices.Contains(set.Volumes, name) { // an unnamed volume follows these
+				name = set.Volumes[0]
+			}
 			return follow(c.Context, p, node, name, set)
 		}),
 	}

@@ -10,6 +10,7 @@
 //	history.go  without a record, for all other services: inferred from earlier tasks and the volumes' labels, with
 //	            duplicates.go, sharers_data.go, project_volumes.go and pinned.go; paths.go does the same for paths
 //
+// unnamed.go has what holds a task back for its kept volumes and directories.
 // sharers.go finds the services that have to run on one node. The leader records the place as soon as a task has used
 // it. Stored swarms may have data without a record, whose place is inferred.
 //

@@ -9,8 +9,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Tasks also have data in directories that the swarm has created for their bind mounts, and in kept unnamed volumes
-// (state.Node.Paths). Both tie a task to their node. Directories that users have created are not reported.
+// Tasks also have data in directories of the machine, and in kept unnamed volumes (state.Node.Paths). Both tie a task
+// to their node. Nodes report the directories that they have created for bind mounts, and those with a database or with
+// a project's data. Other directories of the user tie nothing.
 
 // pathTie is the node with a task's directory or kept volume, or why the task has to wait for it.
 type pathTie struct {
@@ -21,21 +22,33 @@ type pathTie struct {
 	hold  reason.Message
 }
 
-// pathOn returns the path on a node that matters most to a task: a directory, then a kept volume with files.
+// pathOn returns the path on a node that matters most to a task.
 func (m *Map) pathOn(n *state.Node, r *Spec, t *state.Task) (best state.DataPath, found bool) {
 	if n == nil {
 		return best, false
 	}
 	for _, p := range n.Paths {
-		switch {
-		case !m.usesPath(n, r, t, p):
-		case p.Kind == state.PathDirectory:
-			return p, true
-		case !found || best.Unused:
+		if m.usesPath(n, r, t, p) && (!found || m.weight(n, r, t, p) > m.weight(n, r, t, best)) {
 			best, found = p, true
 		}
 	}
 	return best, found
+}
+
+// weight ranks the paths of a task by how strongly they tie it to their node.
+func (m *Map) weight(n *state.Node, r *Spec, t *state.Task, p state.DataPath) int {
+	isDirectory := p.Kind == state.PathDirectory
+	switch at := m.tieTo(n, t, p); {
+	case isDirectory && !p.IsCacheFor(r.Spec.ContainerSpec):
+		return 4
+	case !isDirectory && at.isNeeded(m.services[t.ServiceID]):
+		return 3
+	case isDirectory:
+		return 2
+	case !at.loose:
+		return 1
+	}
+	return 0
 }
 
 // usesPath reports whether a path of a node is a directory or kept volume that ties a task to the node.
@@ -63,7 +76,7 @@ func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
 			continue
 		}
 		if p, found := m.pathOn(n, r, t); found && (!last.Hook || p.Kind == state.PathDirectory) {
-			return pathTie{node: n, path: p, loose: p.Unused}
+			return m.tieTo(n, t, p)
 		}
 		known := n != nil && rev != nil
 		if known && !last.Hook && !r.addsBinds(rev) {
@@ -71,17 +84,20 @@ func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
 		}
 		break
 	}
+	if lost := m.lostKept(r, t); lost != (pathTie{}) {
+		return lost
+	}
 	var shared pathTie
 	for _, id := range sorted(m.nodesWithPaths) {
 		switch p, found := m.pathOn(m.nodes[id], r, t); {
 		case !found || p.Unused:
 		case p.Service == t.ServiceName && p.Slot == t.Slot:
 			if own.node == nil || p.Created > own.path.Created {
-				own = pathTie{node: m.nodes[id], path: p}
+				own = m.tieTo(m.nodes[id], t, p)
 			}
 		case state.RunsOnce(s) && r.Allows(m.nodes[id]):
 			if shared.node == nil || p.Created > shared.path.Created {
-				shared = pathTie{node: m.nodes[id], path: p}
+				shared = m.tieTo(m.nodes[id], t, p)
 			}
 		}
 	}

@@ -231,7 +231,7 @@ func (m *Map) recordedPath(r *Spec, t *state.Task) pathTie {
 		p, found := m.pathOn(n, r, t)
 		record := state.DataRecord{Service: t.ServiceName, Slot: t.Slot, Kind: p.Kind, Name: p.Path}
 		if found && slices.Contains(n.Records, record) {
-			return pathTie{node: n, path: p, loose: p.Unused}
+			return m.tieTo(n, t, p)
 		}
 	}
 	return pathTie{}

@@ -4,17 +4,21 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Volumes returns the names of a task's named volumes, with its templates filled in.
+// Volumes returns the names of a task's named volumes, with its templates filled in, and of the kept volumes that are
+// in a set like named ones.
 func (m *Map) Volumes(r *Spec, t *state.Task) (names []string) {
 	n := cmp.Or(m.nodes[t.NodeID], &state.Node{})
 	for _, name := range r.volumes {
 		names = append(names, m.VolumeName(name, n, t))
+	}
+	if s := m.services[t.ServiceID]; s != nil && state.KeepsUnnamed(s.Spec.Labels) {
+		for _, set := range m.sets {
+			names = append(names, set.KeptOf(t)...)
+		}
 	}
 	return names
 }
@@ -131,15 +135,19 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 				"%[1]s` continues from a copy, and `meshswarm volume create --node %[3]s %[1]s` with the one there",
 				name, holder.Name(), elsewhere[0].Node.Name())
 		default:
-			return reason.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
-				"%[1]s` continues from a copy",
-				name, holder.Name())
+			return whyVanished(name, holder)
 		}
 	}
 	if t.NodeID != "" && t.NodeID != first.Holder {
 		return reason.Sprintf("its volume %s is on node %s, and has copies or is moving", volume, holder.Name())
 	}
 	return reason.Message{}
+}
+
+// whyVanished says what a user can do about a volume of a set that no node has any more.
+func whyVanished(volume string, holder *state.Node) reason.Message {
+	return reason.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore %[1]s` "+
+		"continues from a copy; `meshswarm volume create --node %[2]s %[1]s` starts empty", volume, holder.Name())
 }
 
 // WhyNotOnHolder returns why a single writer must not go to a set's holder, or nothing: the task has used another
@@ -158,67 +166,4 @@ func (m *Map) WhyNotOnHolder(r *Spec, t *state.Task, s *state.VolumeSet) reason.
 		}
 	}
 	return reason.Message{}
-}
-
-// awaitsUnnamed holds a task back while the kept volumes of its slot are moving, or may have to.
-func (m *Map) awaitsUnnamed(t *state.Task) Tie {
-	for _, s := range m.sets {
-		if !s.MovesWith(t) {
-			continue
-		}
-		holder := m.nodes[s.Holder]
-		_, restored := m.view.Cluster().Restored()
-		switch {
-		case !s.Open():
-			return Tie{Hold: m.whyClosed(s, s.Volumes[0])}
-		case restored && s.Policy.Active() && !holder.Answers():
-			return Tie{Hold: reason.Sprintf("waits for its volume %s: `meshswarm volume restore %[1]s` brings it back "+
-				"from the backup", s.Volumes[0])}
-		case s.Change != nil && !s.Change.ByHand:
-			return Tie{Hold: m.whyChanging(s, s.Volumes[0])}
-		case s.Failed() && holder.Answers() && holder.Spec.Availability == swarm.NodeAvailabilityDrain:
-			return Tie{Hold: reason.Sprintf("waits for another attempt to move its volume %s off node %s: %s",
-				s.Volumes[0], holder.Name(), s.Reasons.Of(s.Last.Err))}
-		}
-	}
-	return m.awaitsExamination(t)
-}
-
-// awaitsExamination holds back the successor of a task that has to leave its node, until the node has looked into the
-// task's kept volumes. Some programs write their data only when they stop.
-func (m *Map) awaitsExamination(t *state.Task) Tie {
-	s, r := m.services[t.ServiceID], m.spec(t)
-	if s == nil || r == nil || !getsKept(t) {
-		return Tie{}
-	}
-	for _, id := range sorted(m.recorded[owner{t.ServiceName, t.Slot}]) {
-		n := m.nodes[id]
-		set, _ := m.NamedSetOf(r, t)
-		heldElsewhere := set != nil && set.Holder != id
-		leaves := heldElsewhere || n.Spec.Availability == swarm.NodeAvailabilityDrain
-		if !leaves || n.Status.State != swarm.NodeStateReady {
-			continue
-		}
-		for _, p := range n.Paths {
-			if p.Provisional && m.usesPath(n, r, t, p) {
-				hold := reason.Sprintf("waits until node %s has looked for files in %s", n.Name(), p.Path)
-				return Tie{Hold: hold, Wait: state.UnnamedWait + stopGrace(r)}
-			}
-		}
-	}
-	return Tie{}
-}
-
-// movedUnnamed returns the node to which the kept volumes of a task's slot were moved, unless the slot has run on a
-// third node since. The nodes may not have reported the move yet.
-func (m *Map) movedUnnamed(t *state.Task) pathTie {
-	for _, s := range m.sets {
-		if !s.MovesWith(t) || s.Last == nil || s.Epoch == 1 {
-			continue
-		}
-		if last := m.lastDiskUser(t); last == nil || last.NodeID == s.Last.From || last.NodeID == s.Holder {
-			return pathTie{node: m.nodes[s.Holder], path: state.DataPath{Kind: state.PathKept, Path: s.Volumes[0]}}
-		}
-	}
-	return pathTie{}
 }

@@ -250,7 +250,7 @@ func (m *Map) boundFor(t *state.Task) Tie {
 		return tie
 	}
 	if at := m.pathTie(r, t); !at.loose {
-		return at.tie(m.services[t.ServiceID])
+		return m.tie(at, m.services[t.ServiceID])
 	}
 	return Tie{}
 }

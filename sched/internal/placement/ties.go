@@ -36,7 +36,8 @@ func (m *Map) MayTie(r *Spec) bool {
 		return true
 	}
 	s := m.services[r.ServiceID]
-	return s != nil && state.KeepsUnnamed(s.Spec.Labels) && len(m.nodesWithPaths)+len(m.sets) > 0
+	hasAny := len(m.nodesWithPaths)+len(m.sets)+len(m.cluster.LostVolumes) > 0
+	return s != nil && state.KeepsUnnamed(s.Spec.Labels) && hasAny
 }
 
 // Ties returns what ties a task without a node, the strongest first. A later tie counts only if those before it are
@@ -50,14 +51,14 @@ func (m *Map) Ties(r *Spec, t *state.Task) []Tie {
 
 func (m *Map) dataTies(r *Spec, t *state.Task) []Tie {
 	if tie := m.setTie(r, t); tie.Exists() {
-		return []Tie{tie}
+		return []Tie{m.besideSet(r, t, tie)}
 	}
 	s := m.services[t.ServiceID]
 	if t.NodeID != "" || s == nil {
 		return nil
 	}
 	named := m.NamedTie(r, t)
-	own := m.besideVolumes(r, m.pathTie(r, t), named).tie(s)
+	own := m.tie(m.besideVolumes(r, m.pathTie(r, t), named), s)
 	if t.Files { // the replica would not find what is copied to another node
 		own.Loose, own.Wait, own.Remedy = false, 0, ""
 	}
@@ -110,17 +111,22 @@ func (m *Map) pathTie(r *Spec, t *state.Task) pathTie {
 	if len(r.binds) == 0 && !state.KeepsUnnamed(s.Spec.Labels) {
 		return pathTie{}
 	}
-	if moved := m.movedUnnamed(t); moved.node != nil {
+	moved := m.movedUnnamed(t)
+	if moved.node != nil && !moved.loose {
 		return moved
 	}
-	if recorded := m.recordedPath(r, t); recorded.node != nil {
-		return recorded
+	at := m.recordedPath(r, t)
+	if at.node == nil {
+		at = m.tieOf(r, t)
 	}
-	return m.tieOf(r, t)
+	if moved.node != nil && (at.loose || at == pathTie{}) {
+		return moved
+	}
+	return at
 }
 
 // besideVolumes adjusts the tie of a task's path to the tie of its named volumes. Named volumes take precedence, except
-// that the task waits if they are on another node than a directory with its data.
+// that the task waits if they are on another node than a path that it needs.
 func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
 	if at.node == nil || !m.FollowsVolumes(r) {
 		return at
@@ -137,18 +143,23 @@ func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
 		}
 		return at
 	}
-	if !named.Hold.Empty() || at.loose || at.path.Kind != state.PathDirectory {
+	isNeeded := at.path.Kind == state.PathDirectory || at.isNeeded(m.services[r.ServiceID])
+	if !named.Hold.Empty() || at.loose || !isNeeded {
 		return pathTie{}
 	}
-	volume := named.Places[0]
-	at.hold = reason.Sprintf("waits because its directory %s is on %s, and its volume %s on %s: bring the volume "+
-		"with `meshswarm volume move %[3]s --to %[2]s`", reason.Private(at.path.Path), at.node.Name(),
-		volume.Volume, volume.Node.Name())
-	return at
+	return at.apartFrom(named.Places[0])
 }
 
-// tie returns the Tie for a task of a service.
-func (at pathTie) tie(s *state.Service) Tie {
+// wait returns how long a task of a service waits for its path, or false if it waits without limit.
+func (at pathTie) wait(s *state.Service) (time.Duration, bool) {
+	if at.path.Kind == state.PathDirectory {
+		return state.VolumeWait(s)
+	}
+	return state.WaitForUnnamed(&s.Spec)
+}
+
+// tie returns the Tie of a path, for a task of a service.
+func (m *Map) tie(at pathTie, s *state.Service) Tie {
 	tie := Tie{Hold: at.hold, Loose: at.loose}
 	if at.node != nil && at.hold.Empty() {
 		tie.Places = []Place{{Node: at.node, Volume: at.path.Path}}
@@ -156,16 +167,16 @@ func (at pathTie) tie(s *state.Service) Tie {
 	if !tie.Exists() {
 		return Tie{}
 	}
-	if wait, limited := state.VolumeWait(s); limited {
-		tie.Wait = wait
-	} else if at.path.Kind != state.PathDirectory {
-		tie.Wait = state.UnnamedWait
-	}
-	if tie.Wait > 0 {
+
+	tie.Wait, _ = at.wait(s)
+	switch {
+	case tie.Wait > 0:
 		tie.Remedy = fmt.Sprintf("; after %s it starts elsewhere without these files", tie.Wait)
-	} else {
+	case at.path.Kind == state.PathDirectory:
 		tie.Remedy = "; to start it elsewhere without these files, or with a copy that you have put there, set the " +
 			"service label " + state.LabelSharedBinds + "=true"
+	case at.node != nil:
+		tie.Remedy = m.keptRemedy(at, s)
 	}
 	return tie
 }
@@ -193,7 +204,7 @@ func (m *Map) HasDataOn(n *state.Node, r *Spec, t *state.Task) bool {
 		return false
 	}
 	p, found := m.pathOn(n, r, t)
-	hasFiles := found && !p.Unused
+	hasFiles := found && m.holdsBack(n, t, p)
 	return hasFiles || m.VolumeOn(n, r, t) != nil
 }
 

@@ -21,6 +21,8 @@ type Comparison struct {
 	Seeded Files
 	// MountPoints are the paths that an engine may have created, as an empty file or directory, with their parents.
 	MountPoints []string
+	// OnlyFiles ignores the directories that tasks have added. What is in them still counts.
+	OnlyFiles bool
 	// Thorough reads every file. Otherwise a file with its recorded size and time counts as unchanged.
 	Thorough bool
 	// Limit ends the search after that many changes. It must be positive.
@@ -123,7 +125,8 @@ func (s *search) visit(name string, found Entry, hashOf func() (string, error)) 
 	}
 	s.seen[name] = true
 	seeded, wasSeeded := s.Seeded[name]
-	if !wasSeeded && s.isMountPoint(name, found) {
+	isIgnored := s.OnlyFiles && found.Kind == Directory
+	if !wasSeeded && (isIgnored || s.isMountPoint(name, found)) {
 		return nil
 	}
 	mayBe := func(e Entry) bool { return found.Kind == File && e.Kind == File && found.Size == e.Size }

@@ -1,0 +1,75 @@
+package swarmtest
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const unnamedData = "/var/lib/mysql/data"
+
+// deployUnnamed deploys a service on a worker whose image declares a VOLUME, and lets it write there.
+func deployUnnamed(s *Swarm, change func(*swarm.ServiceSpec)) (task Container, origin string) {
+	spec := Compose(Service("app", 1))
+	spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==worker"}}
+	change(&spec)
+
+	s.DeclareVolumes("app:1", unnamedData)
+	s.Deploy("shop", spec)
+	s.Pass(2 * time.Minute)
+
+	task = s.AwaitRunning("app", 1)[0]
+	return task, task.Node.Read(task.Mount(unnamedData).Source).Origin
+}
+
+// awaitSuccessor waits for the next task, and checks that it has started with the files of the first.
+func awaitSuccessor(s *Swarm, first Container, origin string) {
+	s.Eventually(3*time.Minute, "a new task", func() error {
+		if n := len(s.Containers("app")); n < 2 {
+			return fmt.Errorf("%d tasks have started", n)
+		}
+		return nil
+	})
+
+	next := s.AwaitRunning("app", 1)[0]
+	if got := next.Mount(unnamedData).Found.Origin; got == "" || got != origin {
+		s.Errorf("the task after that on %s starts on %s with the files since %q, want those since %q", first.Node,
+			next.Node, got, origin)
+	}
+}
+
+func TestUnnamedVolumeOutlastsSlowReboot(t *testing.T) {
+	Run(t, Size{Managers: 1, Workers: 2}, func(s *Swarm) {
+		first, origin := deployUnnamed(s, func(*swarm.ServiceSpec) {})
+
+		first.Node.PowerOff()
+		s.Pass(10 * time.Minute)
+		first.Node.Start()
+		awaitSuccessor(s, first, origin)
+	})
+}
+
+func TestUnnamedVolumeFailsOver(t *testing.T) {
+	for name, mounts := range map[string][]mount.Mount{
+		"alone":                nil,
+		"below a named volume": {{Type: mount.TypeVolume, Source: "db", Target: "/var/lib/mysql"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, Size{Managers: 1, Workers: 2}, func(s *Swarm) {
+				first, origin := deployUnnamed(s, func(spec *swarm.ServiceSpec) {
+					spec.TaskTemplate.ContainerSpec.Mounts = mounts
+					spec.Labels[state.LabelVolumeCopies] = "1"
+					spec.Labels[state.LabelVolumeFailover] = "15s"
+				})
+
+				first.Node.PowerOff()
+				awaitSuccessor(s, first, origin)
+			})
+		})
+	}
+}
