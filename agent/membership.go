@@ -159,11 +159,14 @@ func (m *membership) buildRenewer() (err error) {
 func (m *membership) buildSession() (err error) {
 	present, next := m.plane.Keys.Public()
 	m.facts = facts.New(facts.Config{
-		Settings:    m.settings,
-		Level:       m.takeover.level,
-		Engine:      m.executor,
-		StartError:  m.builtin.startError,
-		HasSets:     func() bool { return m.volumes.HasSets() },
+		Settings:   m.settings,
+		Level:      m.takeover.level,
+		Engine:     m.executor,
+		StartError: m.builtin.startError,
+		HasSets:    func() bool { return m.volumes.HasSets() },
+		Measure: func(ctx context.Context, path string, limit int64) (int64, error) {
+			return m.disk.Measure(ctx, path, limit)
+		},
 		MeshKey:     present,
 		NextMeshKey: next,
 		Trusts:      func() []string { return m.identity.get().Trusts() },

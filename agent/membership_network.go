@@ -71,7 +71,7 @@ func (m *membership) buildNetwork() (err error) {
 		WebKeys:        m.siteKeys,
 		RecordRequest:  m.requests.Add,
 		Tasks:          func(tasks map[string]state.AssignedTask) { m.worker.Assign(tasks) },
-		Fence:          func(a state.Assignments) { m.volumes.Assign(a) },
+		Fence:          func(a state.Assignments) { m.volumes.Assign(a); m.facts.Assign(a) },
 		Fenced:         func(taskID string) bool { return m.volumes.Fence.Fenced(taskID) },
 		Renew:          func(ctx context.Context) { m.volumes.Fence.Run(ctx) },
 		PortsChanged:   func(errs map[string]string, elsewhere []string) { m.facts.SetPorts(errs, elsewhere) },

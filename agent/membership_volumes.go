@@ -23,6 +23,7 @@ func (m *membership) buildVolumes() {
 		Helpers: docker.Helpers{Executor: m.executor},
 		NodeID:  m.nodeID,
 		Dir:     m.settings.Path(datadir.Disk),
+		DataDir: m.settings.DataDir,
 		Changed: func() { m.facts.VolumesChanged() },
 		Logger:  m.settings.Logger,
 	})

@@ -122,6 +122,9 @@ func (m *membership) permit(ctx context.Context, t state.AssignedTask) error {
 	if err := m.volumes.Permit(t); err != nil {
 		return err
 	}
+	if err := m.disk.CheckBinds(t.Binds(swarm.NodeDescription{Hostname: m.settings.Name()})); err != nil {
+		return task.Temporary(err)
+	}
 	if err := m.orphans.Permit(ctx, t); err != nil {
 		return err
 	}

@@ -80,6 +80,9 @@ func (f *Facts) check() error {
 	for _, p := range f.Paths {
 		texts = append(texts, string(p.Kind), p.Path, p.Volume, p.Service, p.Renewal)
 	}
+	for _, p := range f.MachinePaths {
+		texts = append(texts, p.Path)
+	}
 	for _, text := range texts {
 		if len(text) > maxText || strings.ContainsFunc(text, unicode.IsControl) {
 			return fmt.Errorf("a text is longer than %d bytes or holds control characters", maxText)
@@ -96,6 +99,7 @@ func (f *Facts) check() error {
 		{len(f.Unreached), state.MaxUnreached},
 		{len(f.Volumes), state.MaxVolumes},
 		{len(f.Paths), state.MaxVolumes},
+		{len(f.MachinePaths), state.MaxVolumes},
 		{len(f.Trusts), maxTrusts},
 	} {
 		if l.n > l.limit {
@@ -115,6 +119,9 @@ func (f *Facts) check() error {
 	}
 	for k, v := range f.PortErrors {
 		f.PortErrors[k] = state.Clip(v, maxText)
+	}
+	for i, p := range f.MachinePaths {
+		f.MachinePaths[i].Err = state.Clip(p.Err, maxText)
 	}
 	f.EngineError = state.Clip(f.EngineError, maxText)
 	f.StartError = state.Clip(f.StartError, maxText)
@@ -162,6 +169,7 @@ func (s *session) register(ctx context.Context) error {
 		}
 		n := s.describe(old, facts)
 		n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
+		n.MachinePaths = mergeMachinePaths(view, old.MachinePaths, facts.MachinePaths)
 		n.SetMessage(cmp.Or(facts.engineProblem(), note))
 		isFull := tooLarge == [2]uint64{old.Modified, version}
 		if isFull {

@@ -60,6 +60,7 @@ func dropRepeated(n *state.Node) {
 func asFull(n, old *state.Node) {
 	dropRepeated(n)
 	n.Volumes, n.Paths, n.BindSources, n.UsedDuplicates = old.Volumes, old.Paths, old.BindSources, old.UsedDuplicates
+	n.MachinePaths = old.MachinePaths
 	n.Status.State = swarm.NodeStateDisconnected
 	n.SetMessage(reason.Public(oversize.FullNode))
 }

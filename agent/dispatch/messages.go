@@ -39,6 +39,8 @@ type Facts struct {
 	// Paths are the places besides Volumes where tasks have data on the node. It is ignored if Volumes is nil.
 	Paths []state.DataPath `json:"Paths,omitempty"`
 	Disk  state.Disk       `json:"Disk,omitzero"`
+	// MachinePaths are the paths of the machine with data of the node's tasks, as far as it has looked at them.
+	MachinePaths []state.MachinePath `json:"MachinePaths,omitempty"`
 	// BindSources has the paths of downMessage.Watch at which the node has looked since its process started.
 	BindSources map[string]state.BindSource `json:"BindSources,omitempty"`
 	// Trusts are the CAs that the node trusts (secrets.Identity.Trusts).

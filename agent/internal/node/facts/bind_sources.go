@@ -87,5 +87,6 @@ func (f *Facts) setSource(path string, answer state.BindSource) bool {
 		f.current.BindSources = map[string]state.BindSource{}
 	}
 	f.current.BindSources[path] = answer
+	wakeup.Send(f.newPaths)
 	return true
 }

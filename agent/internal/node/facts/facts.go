@@ -64,6 +64,9 @@ type Config struct {
 	Trusts func() []string
 	// HasSets reports whether the node takes part in a volume set.
 	HasSets func() bool
+	// Measure returns the size of a path of the machine, counted up to limit (disk.Disk.Measure). If it is nil, the
+	// node reports no paths.
+	Measure func(ctx context.Context, path string, limit int64) (int64, error)
 	// Changed is called when there are new facts.
 	Changed func()
 }
@@ -79,11 +82,16 @@ type Facts struct {
 	volumes chan struct{}
 	// newSources: the leader has sent the paths to watch.
 	newSources chan struct{}
+	// newPaths: the result of wantedPaths may have changed.
+	newPaths chan struct{}
 
 	mu      sync.Mutex
 	current dispatch.Facts
 	name    string   // the machine's, if the node has no other
 	sources []string // the paths to watch
+	// tasks and sets are from the assignments.
+	tasks map[string]state.AssignedTask
+	sets  map[string]state.VolumeSet
 }
 
 // New constructs the facts of a node that has not looked at itself yet.
@@ -95,6 +103,7 @@ func New(c Config) *Facts {
 		looked:     make(chan struct{}),
 		volumes:    make(chan struct{}, 1),
 		newSources: make(chan struct{}, 1),
+		newPaths:   make(chan struct{}, 1),
 		current: dispatch.Facts{
 			Addr:        s.Advertise.Addr().String(),
 			ControlAddr: s.Advertise.String(),
@@ -204,6 +213,7 @@ func (f *Facts) Run(ctx context.Context) error {
 		var watchers sync.WaitGroup
 		watchers.Go(func() { f.watchDisk(ctx) })
 		watchers.Go(func() { f.followSources(ctx) })
+		watchers.Go(func() { f.followPaths(ctx) })
 		watchers.Wait()
 	}()
 	for first := true; ; first = false {
@@ -270,6 +280,9 @@ func (f *Facts) lookForVolumes(ctx context.Context) bool {
 	same := f.current.Volumes != nil && slices.EqualFunc(f.current.Volumes, volumes, state.Volume.Equal) &&
 		slices.Equal(f.current.Paths, paths)
 	f.current.Volumes, f.current.Paths = volumes, paths
+	if !same {
+		wakeup.Send(f.newPaths)
+	}
 	return !same
 }
 

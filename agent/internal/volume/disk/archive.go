@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"time"
@@ -41,7 +42,15 @@ func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.
 		if json.Unmarshal([]byte(cmp.Or(query.Get("labels"), "{}")), &v.Labels) != nil {
 			return apierr.Invalid("labels must be a JSON object of strings")
 		}
-		err = d.importTar(ctx, w, v, r.Body)
+		into := d
+		if path := query.Get("path"); query.Has("path") {
+			if _, err := d.resolveData(ctx, path); err != nil {
+				return apierr.Invalid("%w", err)
+			}
+			into = d.WithPaths(map[string]string{name: filepath.Clean(path)})
+			v.Labels = nil // a single file arrives in the directory, too
+		}
+		err = into.importTar(ctx, w, v, r.Body)
 	} else {
 		budget := ownapi.DefaultExportPause
 		if query.Has("pause") {

@@ -109,6 +109,9 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 			return c, err
 		}
 	}
+	if sink, err = d.guardSpace(ctx, p, sink); err != nil {
+		return c, err
+	}
 	s, err := newSpool(p, sink)
 	if err != nil {
 		return c, err

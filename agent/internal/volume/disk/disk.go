@@ -74,6 +74,8 @@ type Config struct {
 	NodeID  string
 	// Dir is an absolute path, for this package alone.
 	Dir string
+	// DataDir is the node's data directory.
+	DataDir string
 	// Changed is called when the result of Incomplete has changed. It must not block.
 	Changed func()
 	Logger  *slog.Logger
@@ -95,6 +97,8 @@ type operations struct {
 	// pausing is a lock (capacity 1). It is held from the search for writers until a capture has resumed them, or Pause
 	// has paused them. Pauses must not overlap, because resuming a container would end both.
 	pausing chan struct{}
+	// remembering guards ownersFile.
+	remembering sync.Mutex
 
 	mu       sync.Mutex
 	held     map[string]bool      // the containers that Pause has paused, by ID
@@ -137,11 +141,23 @@ type Volume struct {
 	From string `json:"-"`
 	// Optional lets Create leave out a path of the machine that has files.
 	Optional bool `json:"-"`
+
+	// path is the resolved path of the machine that the name stands for, and stage is where a restore writes its files.
+	path, stage string
 }
 
 // Describe returns volumes of this node, with the labels that a copy of them should have.
 func (d *Disk) Describe(ctx context.Context, names []string) (out []Volume, err error) {
 	for _, name := range names {
+		if d.paths[name] != "" {
+			v, err := d.describePath(ctx, name)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, v)
+			continue
+		}
+
 		v, err := d.inspect(ctx, name)
 		if err != nil {
 			return nil, err

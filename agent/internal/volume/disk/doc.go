@@ -15,6 +15,8 @@
 //	writers.go    the containers that write to volumes, and their pauses
 //	wal.go        a copier that keeps running, for PostgreSQL's WAL
 //	incoming.go   incomplete volumes
+//	paths.go      paths of the machine in the place of volumes; path_owners.go: who owns their files;
+//	              path_sizes.go: whether they fit; path_restore.go: restoring them
 //	move.go       both ends of a move
 //	archive.go    the routes of `volume export` and `volume import`
 package disk

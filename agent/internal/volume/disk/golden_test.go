@@ -3,6 +3,7 @@ package disk
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/pause"
 	"github.com/meshswarm/meshswarm/integration/goldentest"
 )
@@ -10,6 +11,7 @@ import (
 // The next version clears up after this one, and takes its moves.
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "mark", goldentest.JSON[mark]())
+	goldentest.Check(t, ownersFile, goldentest.JSON[map[string]copier.Owner]())
 	goldentest.Check(t, planFile, goldentest.JSON[pause.Plan]())
 	goldentest.Check(t, "move-volumes", goldentest.JSON[[]Volume]())
 	goldentest.Check(t, "move-answer", goldentest.JSON[answer]())

@@ -41,6 +41,10 @@ type mark struct {
 	Token string `json:"token"`
 	// Sealed says that they are whole, and wait for Commit or Discard.
 	Sealed bool `json:"sealed,omitempty"`
+	// Paths are the paths of the machine that are filled with them. Publishing is set once their files may have begun
+	// to leave their stages.
+	Paths      []stagedPath `json:"paths,omitempty"`
+	Publishing bool         `json:"publishing,omitempty"`
 }
 
 func (d *Disk) markPath(tag string) string {
@@ -169,7 +173,7 @@ func (d *Disk) create(ctx context.Context, tag string, volumes []Volume) (contex
 	if err != nil {
 		return nil, nil, err
 	}
-	if err = in.create(ctx, volumes); err == nil {
+	if volumes, err = in.create(ctx, volumes); err == nil {
 		in.process, err = d.start(ctx, volumes, readWrite)
 	}
 	if err != nil {
@@ -182,19 +186,32 @@ func (d *Disk) create(ctx context.Context, tag string, volumes []Volume) (contex
 	return ctx, in, nil
 }
 
-// create writes the mark, and then creates the empty volumes. It first discards an unsealed attempt with the same tag.
-func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
-	d, m := in.disk, mark{Tag: in.mark.Tag, Token: rand.Text()}
-	old, err := d.mark(m.Tag)
+// create prepares volumes and paths, and returns those that are to be filled. It first discards an unsealed attempt
+// with the same tag.
+func (in *Incoming) create(ctx context.Context, volumes []Volume) ([]Volume, error) {
+	d := in.disk
+	old, err := d.mark(in.mark.Tag)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if old != nil && old.Sealed {
-		return errSealed
+		return nil, errSealed
 	}
 	if err := d.discard(ctx, old); err != nil {
-		return err
+		return nil, err
 	}
+
+	fill, paths, err := d.planStages(ctx, volumes)
+	if err != nil {
+		return nil, err
+	}
+	inEngine := slices.DeleteFunc(slices.Clone(fill), func(v Volume) bool { return v.stage != "" })
+	return fill, in.createMarked(ctx, inEngine, paths)
+}
+
+// createMarked writes the mark, and then creates the empty volumes.
+func (in *Incoming) createMarked(ctx context.Context, volumes []Volume, paths []stagedPath) error {
+	d, m := in.disk, mark{Tag: in.mark.Tag, Token: rand.Text(), Paths: paths}
 	for _, v := range volumes {
 		if err := d.helpers.MakeRoom(ctx, v.Name); err != nil {
 			return err
@@ -215,9 +232,10 @@ func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
 	marks := filepath.Dir(d.markPath(m.Tag))
 	if err := cmp.Or(os.MkdirAll(marks, 0o700), durable.SyncDir(d.cfg.Dir), durable.SyncDir(filepath.Dir(d.cfg.Dir)),
 		durable.WriteJSON(d.markPath(m.Tag), m)); err != nil {
-		return reason.Errorf("mark %s as incomplete: %w", nameVolumes(m.Volumes), err)
+		return reason.Errorf("mark %s as incomplete: %w", m.what(), err)
 	}
 	in.mark.Token, in.mark.Volumes = m.Token, m.Volumes
+	in.mark.Paths = m.Paths
 	for _, v := range volumes {
 		labels := map[string]string{}
 		maps.Copy(labels, v.Labels)
@@ -326,8 +344,8 @@ func (in *Incoming) Note() string {
 }
 
 func (in *Incoming) checkWhole() error {
-	if !in.whole || len(in.roots) != len(in.mark.Volumes) {
-		return reason.Errorf("not all of %s has arrived", nameVolumes(in.mark.Volumes))
+	if !in.whole || len(in.roots) != len(in.mark.Volumes)+len(in.mark.Paths) {
+		return reason.Errorf("not all of %s has arrived", in.mark.what())
 	}
 	return nil
 }
@@ -341,7 +359,7 @@ func (in *Incoming) Seal() error {
 	sealed := in.mark
 	sealed.Sealed = true
 	if err := durable.WriteJSON(in.disk.markPath(sealed.Tag), sealed); err != nil {
-		return reason.Errorf("mark %s as whole: %w", nameVolumes(sealed.Volumes), err)
+		return reason.Errorf("mark %s as whole: %w", sealed.what(), err)
 	}
 	in.mark.Sealed = true
 	if in.Note() != "" {
@@ -380,7 +398,7 @@ func (d *Disk) Commit(ctx context.Context, tag string) error {
 		return err
 	}
 	if !m.Sealed {
-		return reason.Errorf("the copy of %s is not whole", nameVolumes(m.Volumes))
+		return reason.Errorf("the copy of %s is not whole", m.what())
 	}
 	return d.commit(ctx, m)
 }
@@ -392,6 +410,9 @@ func (d *Disk) commit(ctx context.Context, m *mark) error {
 		} else if !ours {
 			return reason.Errorf("%w: the copy of %s has been removed from the container engine", ErrNoVolume, name)
 		}
+	}
+	if err := d.publish(ctx, m); err != nil {
+		return err
 	}
 	return d.removeMark(m.Tag)
 }
@@ -443,6 +464,9 @@ func (d *Disk) discard(ctx context.Context, m *mark) error {
 		if err = errors.Join(err, d.api.VolumeRemove(ctx, name, false)); err != nil {
 			return reason.Errorf("remove the incomplete volume %s: %w", name, err)
 		}
+	}
+	if err := d.unstage(ctx, m); err != nil {
+		return err
 	}
 	return d.removeMark(m.Tag)
 }

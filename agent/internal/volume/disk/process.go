@@ -45,7 +45,12 @@ type process struct {
 const readWrite, readOnly = true, false
 
 // start runs a copier for volumes that exist.
-func (d *Disk) start(ctx context.Context, volumes []Volume, write bool) (_ *process, err error) {
+func (d *Disk) start(ctx context.Context, volumes []Volume, write bool) (*process, error) {
+	return d.launch(ctx, func(p *process) ([]mount.Mount, error) { return d.locate(ctx, p, volumes, write) })
+}
+
+// launch runs a copier with the mounts that prepare returns.
+func (d *Disk) launch(ctx context.Context, prepare func(*process) ([]mount.Mount, error)) (_ *process, err error) {
 	dir, done, err := d.work()
 	if err != nil {
 		return nil, err
@@ -65,7 +70,7 @@ func (d *Disk) start(ctx context.Context, volumes []Volume, write bool) (_ *proc
 			p.close()
 		}
 	}()
-	mounts, err := d.locate(ctx, p, volumes, write)
+	mounts, err := prepare(p)
 	if err != nil {
 		return nil, err
 	}
@@ -91,11 +96,21 @@ func (d *Disk) locate(ctx context.Context, p *process, volumes []Volume, write b
 		return nil, err
 	}
 	for _, v := range volumes {
+		if v.path != "" {
+			at, m, err := d.locatePath(ctx, v, info.Builtin())
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, m)
+			p.volumes = append(p.volumes, at)
+			continue
+		}
+
 		inEngine, _, err := d.helpers.Locate(ctx, v.Name)
 		if err != nil {
 			return nil, err
 		}
-		at := copier.Volume{Name: cmp.Or(v.From, v.Name), Dir: "/volumes/" + v.Name}
+		at := copier.Volume{Name: cmp.Or(v.From, v.Name), Dir: mountsDir + v.Name}
 		all = append(all, mount.Mount{
 			Type: mount.TypeVolume, Source: inEngine, Target: at.Dir, ReadOnly: !write,
 			VolumeOptions: &mount.VolumeOptions{NoCopy: true},

@@ -42,8 +42,12 @@ func (d *Disk) writers(ctx context.Context, names []string) (out []writer, err e
 		return nil, err
 	}
 	writes := func(m container.MountPoint) bool { return seed.Writes(m) && slices.Contains(inEngine, m.Name) }
+	writesToPath, err := d.writesToPaths(ctx, names)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range list {
-		if !slices.ContainsFunc(c.Mounts, writes) {
+		if !slices.ContainsFunc(c.Mounts, writes) && !writesToPath(c) {
 			continue
 		}
 		found, err := d.api.ContainerInspect(ctx, c.ID)

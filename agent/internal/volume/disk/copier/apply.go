@@ -177,6 +177,9 @@ func (a *applier) enter(dir string) (*openDir, error) {
 			}
 		} else if i := slices.IndexFunc(a.volumes, func(v Volume) bool { return v.Name == name }); i >= 0 {
 			d.name = a.volumes[i].Dir + "/."
+			if err := a.volumes[i].makeStage(); err != nil {
+				return nil, err
+			}
 		} else {
 			return nil, fmt.Errorf("there is no volume %s", name)
 		}

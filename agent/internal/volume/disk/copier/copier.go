@@ -2,6 +2,7 @@ package copier
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,6 +39,13 @@ type Volume struct {
 	Dir  string `json:"dir"`
 	// Owner is the owner that containers have seen for all files, if their user namespace mapped only one real user.
 	Owner *Owner `json:"owner,omitempty"`
+	// Machine is set for a path of the machine, in which a scan changes nothing. It leaves out the directories of Skip.
+	Machine bool     `json:"machine,omitempty"`
+	Skip    []FileID `json:"skip,omitempty"`
+	// File, unless empty, says that Dir is a single file, and is its name in a stream.
+	File string `json:"file,omitempty"`
+	// Stage is set if the first pass that is applied has to create Dir.
+	Stage bool `json:"stage,omitempty"`
 }
 
 // Owner is a user and a group.
@@ -65,6 +73,10 @@ type Request struct {
 	Limit int64 `json:"limit,omitempty"`
 	// WAL asks for no pass, but for the new WAL in one of these data directories. It comes with a file for the bytes.
 	WAL []string `json:"wal,omitempty"`
+	// Measure asks for no pass, but for Result.Size, counted up to Limit. Step asks for no pass either. Neither comes
+	// with a descriptor.
+	Measure bool  `json:"measure,omitempty"`
+	Step    *Step `json:"step,omitempty"`
 
 	// The copier sets these. pages and follower are its state from earlier scans with Patch, and earlier requests for
 	// WAL.
@@ -94,6 +106,8 @@ type Result struct {
 	Postgres snapshot.Postgres `json:"postgres,omitzero"`
 	Empty    []string          `json:"empty,omitempty"`
 	WAL      WAL               `json:"wal,omitzero"`
+	// Found answers a Step that looks.
+	Found Found `json:"found,omitzero"`
 }
 
 // The process begins here, before most other packages are initialized, so that it starts quickly.
@@ -162,6 +176,10 @@ func (r Request) run(files []*os.File, target *applier, may rights) (Result, err
 		wal, err := r.follower.read(r, files[0])
 		return Result{WAL: wal}, err
 	}
+	if r.Step != nil {
+		found, err := r.Step.run()
+		return Result{Found: found}, err
+	}
 	runtime.LockOSThread() // the thread ends with the pass, and its priority with it
 	if r.Apply {
 		target.volumes = r.Volumes
@@ -179,6 +197,10 @@ func (r Request) run(files []*os.File, target *applier, may rights) (Result, err
 		}
 		_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 10)
 		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofThread, 0, bestEffort|level)
+	}
+	if r.Measure {
+		size, err := Measure(context.Background(), r.Volumes, r.Limit)
+		return Result{Size: size}, err
 	}
 	var base io.Reader
 	if len(files) > 2 {

@@ -15,6 +15,7 @@
 //	pages.go    the changed pages of a block, for moves
 //	postgres.go finding PostgreSQL's data directories, and reading their WAL
 //	apply.go    writing passes into new volumes
+//	machine.go  reading and measuring paths of the machine; stage.go: restoring them
 //	xattr.go    extended attributes, and the one that keeps what a node cannot represent (package owners)
 //	rights.go   what the process may do with files
 package copier

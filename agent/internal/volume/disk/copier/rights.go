@@ -36,7 +36,7 @@ func (s *scanner) unlock(f *file, path string, owner Owner) error {
 	if f.is(unix.S_IFDIR) {
 		need = 0o500
 	}
-	if !s.bare || f.stat.Mode&need == need || !owners.CanKeep(f.stat.Mode) {
+	if !s.bare || s.volume.Machine || f.stat.Mode&need == need || !owners.CanKeep(f.stat.Mode) {
 		return nil
 	}
 	if err := s.checkStill(f, path); err != nil { // afterwards, the file's time says nothing

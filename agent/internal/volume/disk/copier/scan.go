@@ -91,7 +91,7 @@ func scan(r Request, may rights, base io.Reader, next io.Writer, out snapshot.Si
 		}, uint32(fs.Type))
 		before := s.Postgres
 		s.Postgres.Other = ""
-		if err := s.visit(unix.AT_FDCWD, v.Dir+"/.", v.Name, Owner{}); err != nil {
+		if err := s.visitRoot(v); err != nil {
 			return s.Result, err
 		}
 		s.noteVolume(v.Name, before)
@@ -172,6 +172,9 @@ func (s *scanner) visit(dir int, name, path string, parent Owner) error {
 	f := &file{dir: dir, name: name, fd: -1}
 	defer f.close()
 	err := unix.Fstatat(dir, name, &f.stat, unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil && s.volume.leavesOut(name, &f.stat) {
+		return nil
+	}
 	if err == nil && f.is(unix.S_IFREG) {
 		s.noteFile(path, f.stat.Size)
 		if f.stat.Nlink == 1 && s.base.path == path && s.base.signature == s.signature(&f.stat) {
