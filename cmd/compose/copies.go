@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -24,12 +25,19 @@ var copyKeys = map[string]string{
 	"wal": state.LabelVolumeWAL,
 }
 
-// backupKey is the key of a service that says whether the swarm's backup includes its volumes.
+// backupKey is the key of a service, or of one of its mounts, that says whether the swarm's backup includes the data.
 const backupKey = "x-backup"
 
-// addBackup sets the label for backupKey. A service that sets options for an off-site store, but names no store, is
-// included in the backup.
-func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
+// addBackup sets the labels for backupKey, and reports whether the user has asked for a backup of all the service's
+// data. Options for an off-site store without a store need the label too (state.OnlyEnablesOptions).
+func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]string) (backsUpAll bool) {
+	for _, v := range s.Volumes {
+		if err := addMountBackup(l, name, v, labels); err != nil {
+			l.errorAbout([]string{"services", name, "volumes"}, "volume %s: %w", v.Target, err)
+		}
+	}
+
+	backsUpAll = labels[state.LabelVolumeBackup] == "true"
 	_, labeled := labels[state.LabelVolumeBackup]
 	at := []string{"services", name, backupKey}
 	isStray := s.Deploy != nil && s.Deploy.Extensions[backupKey] != nil
@@ -44,12 +52,42 @@ func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]s
 		}
 	case labeled:
 		l.errorAbout(at, "%s: deploy.labels has %s, too: keep one of them", backupKey, state.LabelVolumeBackup)
-	case value == true, value == false, value == "true", value == "false":
+	case isBoolean(value):
 		labels[state.LabelVolumeBackup] = fmt.Sprint(value)
+		backsUpAll = labels[state.LabelVolumeBackup] == "true"
 	default: // other tools may use the key, too
 		l.noteAbout(at,
 			"%s has no effect unless it is true or false: set the interval and retention in %s", backupKey, copiesKey)
 	}
+	return backsUpAll
+}
+
+// addMountBackup sets the label for the backupKey of a mount.
+func addMountBackup(l *load, service string, v types.ServiceVolumeConfig, labels map[string]string) error {
+	label := state.LabelMountBackup + path.Clean(v.Target)
+	_, isLabeled := labels[label]
+	isUnderBind := v.Bind != nil && v.Bind.Extensions[backupKey] != nil
+	isUnderVolume := v.Volume != nil && v.Volume.Extensions[backupKey] != nil
+
+	switch value := v.Extensions[backupKey]; {
+	case isUnderBind || isUnderVolume:
+		return fmt.Errorf("%s belongs beside source and target, not under %s", backupKey, v.Type)
+	case value == nil:
+	case !isBoolean(value): // other tools may use the key, too
+		l.noteAbout([]string{"services", service, "volumes"}, "volume %s: %s has no effect unless it is true or false",
+			v.Target, backupKey)
+	case v.Type == types.VolumeTypeTmpfs:
+		return fmt.Errorf("a tmpfs is in no backup: remove %s", backupKey)
+	case isLabeled:
+		return fmt.Errorf("%s: deploy.labels has %s, too: keep one of them", backupKey, label)
+	default:
+		labels[label] = fmt.Sprint(value)
+	}
+	return nil
+}
+
+func isBoolean(value any) bool {
+	return value == true || value == false || value == "true" || value == "false"
 }
 
 // addCopies sets the labels for the copies of a service's volumes.

@@ -40,6 +40,28 @@ func TestCopies(t *testing.T) {
 	}
 }
 
+func TestBackupKeyOfMount(t *testing.T) {
+	const bind = "type: bind, source: /mnt/media, target: /media/, "
+	for mount, want := range map[string]string{
+		bind + "x-backup: true":                         "true",
+		bind + "x-backup: 'false'":                      "false",
+		bind + "x-backup: {schedule: daily}":            "",
+		"type: volume, target: /media, x-backup: false": "false",
+		bind + "bind: {x-backup: true}":                 "belongs beside source and target",
+		"type: tmpfs, target: /media, x-backup: true":   "a tmpfs is in no backup",
+	} {
+		file := "services: {db: {image: db, volumes: [{" + mount + "}]}}"
+		stack, err := Load(t.Context(), Source{Files: []string{"-"}, Stdin: strings.NewReader(file), Stack: "shop"})
+		if err != nil {
+			if len(want) <= len("false") || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %q", mount, err, want)
+			}
+		} else if got := stack.Services[0].Spec.Labels["meshswarm.volumes.backup./media"]; got != want {
+			t.Errorf("%s: the label is %q, want %q", mount, got, want)
+		}
+	}
+}
+
 func TestBackupKey(t *testing.T) {
 	for line, want := range map[string]string{
 		`x-backup: false`:                         "false",

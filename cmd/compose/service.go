@@ -112,7 +112,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	out.Spec.Labels[LabelImage] = image
 	out.SitesAt = addSites(l, name, s, out.Spec.Labels)
 	addCopies(l, name, s, out.Spec.Labels)
-	addBackup(l, name, s, out.Spec.Labels)
+	out.BacksUpAll = addBackup(l, name, s, out.Spec.Labels)
 	l.addEgress(name, out.Spec.Labels)
 	l.addDevices(&out, s)
 	if nodeNetwork(s) != "" { // other nodes have no route to it

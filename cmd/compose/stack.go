@@ -59,6 +59,8 @@ type Service struct {
 	InvalidDevices map[string]string
 	// SitesAt has the positions of the sites, as "compose.yaml:12: ", by "ROUTE OPTION" of a state.SiteError.
 	SitesAt map[string]string
+	// BacksUpAll is set if the user has asked for a backup of all the service's data.
+	BacksUpAll bool
 }
 
 // The conditions of a Dependency that the command treats specially.

@@ -137,6 +137,9 @@ func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 			spec.Labels[key] = value
 		}
 	}
+	if kept := state.ProjectBinds(now.Labels); len(kept) > 0 {
+		state.SetProjectBinds(spec, append(kept, state.ProjectBinds(spec.Labels)...))
+	}
 	c, present := spec.TaskTemplate.ContainerSpec, now.TaskTemplate.ContainerSpec
 	kept := slices.DeleteFunc(slices.Clone(present.Mounts), func(m mount.Mount) bool {
 		return holdsNoData(m) || isAddedSetting(m, c)

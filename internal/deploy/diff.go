@@ -36,6 +36,11 @@ func (d Difference) String() string {
 // Differences returns how a service's present spec differs from a new one. Both must name their networks. It compares
 // secrets and configs by name, and ignores what the swarm fills in.
 func Differences(have, want swarm.ServiceSpec) (all []Difference) {
+	if !updatesProjectBinds(&want) {
+		have.Labels = state.WithoutProjectBinds(have.Labels)
+		want.Labels = state.WithoutProjectBinds(want.Labels)
+	}
+
 	walkDiff("", specTree(have), specTree(want), func(path string, old, now any) {
 		all = append(all, describeChange(path, old, now))
 	})
@@ -43,6 +48,12 @@ func Differences(have, want swarm.ServiceSpec) (all []Difference) {
 		all = append(all, Difference{What: "missing directories of bind mounts are created"})
 	}
 	return all
+}
+
+// updatesProjectBinds reports whether a spec's state.LabelProjectBinds alone is a reason for an update. A spec without
+// it keeps the present one, and an update would run a job again.
+func updatesProjectBinds(want *swarm.ServiceSpec) bool {
+	return want.Labels[state.LabelProjectBinds] != "" && !state.ModeOf(want.Mode).Job()
 }
 
 // Diff returns the Differences as texts.
@@ -194,6 +205,9 @@ func describeChange(path string, old, now any) Difference {
 	}
 	if path == "Labels."+egresslist.Label {
 		return Difference{What: "x-egress", Values: describeEgress(old, now)}
+	}
+	if path == "Labels."+state.LabelProjectBinds {
+		return Difference{What: "which bind mounts are the project's"}
 	}
 	if path == "Secrets" || path == "Configs" {
 		return Difference{What: describeReferences(path, changedReferences(old, now))}

@@ -31,9 +31,13 @@ func Worked(d *state.Deploy) bool {
 	return d.Outcome != state.DeployFailed && !d.Applied.IsZero()
 }
 
-// SameServices reports whether two entries of the history list the same services with the same specs.
+// SameServices reports whether two entries of the history list the same services with the same specs. Those of
+// 0.6 lack state.LabelProjectBinds, so it does not count.
 func SameServices(a, b []state.DeployedService) bool {
-	return slices.EqualFunc(a, b, func(a, b state.DeployedService) bool { return len(Diff(a.Spec, b.Spec)) == 0 })
+	return slices.EqualFunc(a, b, func(a, b state.DeployedService) bool {
+		b.Spec.Labels = state.WithoutProjectBinds(b.Spec.Labels)
+		return len(Diff(a.Spec, b.Spec)) == 0
+	})
 }
 
 // ChangesNothing reports whether a deploy that has been planned leaves everything as it is.

@@ -166,6 +166,7 @@ func CloneSpec(spec swarm.ServiceSpec) (out swarm.ServiceSpec) {
 func NextSpec(want swarm.ServiceSpec, have *swarm.ServiceSpec, sites *string) swarm.ServiceSpec {
 	if have != nil {
 		want.TaskTemplate.ForceUpdate = have.TaskTemplate.ForceUpdate
+		state.KeepProjectBinds(&want, have)
 		omitsReplicas := want.Mode.Replicated != nil && want.Mode.Replicated.Replicas == nil
 		if omitsReplicas && have.Mode.Replicated != nil {
 			want.Mode.Replicated = have.Mode.Replicated

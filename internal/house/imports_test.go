@@ -93,7 +93,7 @@ agent/handover:
 agent/image: internal/ownapi raft/state
 agent/internal/binds:
 agent/internal/migrate: agent/config agent/engine agent/internal/node/datadir agent/internal/tasklog agent/sandbox
-    raft/state
+    internal/checkout raft/state
 agent/internal/journal: secrets
 agent/internal/logstore:
 agent/internal/tasklog: raft/state

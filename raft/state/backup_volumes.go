@@ -32,7 +32,10 @@ const (
 
 // Backup returns what the swarm's backup does with the data of a service with these labels.
 func (d Data) Backup(labels map[string]string) BackupChoice {
-	asked := cmp.Or(labels[LabelMountBackup+d.Target], labels[LabelVolumeBackup])
+	asked := labels[LabelMountBackup+d.Target]
+	if asked == "" && !OnlyEnablesOptions(labels) {
+		asked = labels[LabelVolumeBackup]
+	}
 
 	switch {
 	case asked == "false":
@@ -47,6 +50,13 @@ func (d Data) Backup(labels map[string]string) BackupChoice {
 		return BackupIfItFits
 	}
 	return BackupAlways
+}
+
+// OnlyEnablesOptions reports whether a service may have LabelVolumeBackup only because its options for snapshots need
+// that, as `deploy` then sets it by itself. The label then says nothing about paths of the machine.
+func OnlyEnablesOptions(labels map[string]string) bool {
+	hasOptions := labels[LabelVolumeOffSiteEvery]+labels[LabelVolumeOffSiteKeep] != ""
+	return labels[LabelVolumeBackup] == "true" && hasOptions && labels[LabelVolumeOffSite] == ""
 }
 
 // SwarmStore is the CopyPolicy.OffSite of a set that uses the store of Backups. No secret can have this name.

@@ -56,7 +56,8 @@ func (d Data) IsOwn() bool {
 // backups, pruning and `status` all ask it.
 //
 // paths are the Node.Paths of one node. With nil, the result has only what the spec shows, and so no unnamed volumes.
-// Sockets, the machine's own files, and what tasks only read outside the project, are no data.
+// Sockets, the machine's own files, and what tasks only read outside the project, are no data, unless
+// LabelMountBackup includes the latter.
 func DataOf(spec *swarm.ServiceSpec, paths []DataPath) (all []Data) {
 	c := spec.TaskTemplate.ContainerSpec
 	if c == nil {
@@ -128,7 +129,7 @@ func bindKind(spec *swarm.ServiceSpec, d Data, paths []DataPath) DataKind {
 		return DataDatabase
 	case isCreated || slices.Contains(ProjectBinds(spec.Labels), d.Path):
 		return DataProject
-	case d.ReadOnly:
+	case d.ReadOnly && spec.Labels[LabelMountBackup+d.Target] != "true":
 		return ""
 	}
 	return DataMachine

@@ -98,6 +98,9 @@ func TestBackupChoice(t *testing.T) {
 		"shared storage":        {map[string]string{LabelVolumeBackup: "true"}, DataShared, BackupLeftOut},
 		"an exempt service":     {map[string]string{LabelVolumeBackup: "false"}, DataDatabase, BackupDeclined},
 		"an exempt mount":       {map[string]string{media: "false"}, DataProject, BackupDeclined},
+		"the label that options need": {
+			map[string]string{LabelVolumeBackup: "true", LabelVolumeOffSiteEvery: "5m"}, DataMachine, BackupLeftOut,
+		},
 		"the mount's label wins": {
 			map[string]string{LabelVolumeBackup: "false", media: "true"}, DataProject, BackupAlways,
 		},

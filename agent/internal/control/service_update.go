@@ -66,6 +66,7 @@ func (b *Backend) UpdateService(
 		if !rollback {
 			kept = b.keepEgress(&s.Spec, old.Spec.Labels)
 		}
+		state.KeepProjectBinds(&s.Spec, &old.Spec)
 		s.RegistryAuth = cmp.Or(auth, authFrom(old, opts))
 		if err := b.checkService(v, s, old); err != nil {
 			return nil, err

@@ -108,6 +108,7 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 			}
 		}
 	}
+	a.recordBinds()
 	a.noteUnused()
 	for _, n := range s.Nodes {
 		for volume, changed := range n.ChangedFiles {

@@ -15,6 +15,7 @@
 //	leftovers.go                   the untracked files that a new seed takes over from the one before
 //	changes.go                     what a deploy or rollback does to the files, for its plan
 //	bound.go                       edits to paths that stay bind mounts
+//	recorded.go                    the label that tells the backup of them
 //	upload.go                      packing them, into a secret or an image (package checkout)
 //	binds.go                       the nodes to which bind mounts restrict a service
 //	obstacles.go, capabilities.go  what no node could start; what a node grants for a bind mount

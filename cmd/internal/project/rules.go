@@ -15,16 +15,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// credentials are the user's own logins below the home directory. They are sent only with x-mount.
-var credentials = []string{".aws", ".azure", ".config/gcloud", ".config/gh", ".docker", ".git-credentials", ".gnupg",
-	".kube", ".netrc", ".ssh"}
-
-// isOwn reports whether a place is a project path, and so stands for files of this machine.
+// isOwn reports whether a place is a project path, and so stands for files of this machine. The user's logins are
+// sent only with x-mount.
 func (a *adapter) isOwn(p *place) bool {
 	if p.InProject() || !p.AtHome {
 		return p.InProject()
 	}
-	return !slices.ContainsFunc(credentials, func(name string) bool {
+	return !slices.ContainsFunc(state.Logins, func(name string) bool {
 		return isInside("~/"+name, p.Path) || isInside(p.Path, "~/"+name)
 	})
 }

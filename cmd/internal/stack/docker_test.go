@@ -278,7 +278,7 @@ func prune(v any) any {
 		for k, one := range v {
 			v[k] = prune(one)
 			isOurs := strings.HasPrefix(k, compose.LabelPublish) || k == checkout.LabelBoundFiles ||
-				k == "CreateMountpoint"
+				k == state.LabelProjectBinds || k == "CreateMountpoint"
 			if empty(v[k]) || isOurs {
 				delete(v, k)
 			}

@@ -182,8 +182,12 @@ func forCommands(spec swarm.ServiceSpec) swarm.ServiceSpec {
 	spec.Name = fmt.Sprintf("%.52s-run-%.6s", spec.Name, strings.ToLower(rand.Text()))
 	spec.Mode = swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(0))}}
 	spec.EndpointSpec = nil
+	if state.OnlyEnablesOptions(spec.Labels) { // the options go
+		delete(spec.Labels, state.LabelVolumeBackup)
+	}
 	maps.DeleteFunc(spec.Labels, func(key, _ string) bool {
-		return strings.HasPrefix(key, state.LabelPrefix) && !slices.Contains(commandLabels, key)
+		matters := slices.Contains(commandLabels, key) || strings.HasPrefix(key, state.LabelMountBackup)
+		return strings.HasPrefix(key, state.LabelPrefix) && !matters
 	})
 	delete(spec.TaskTemplate.ContainerSpec.Labels, state.LabelPreStart)
 	spec.Labels[state.LabelTemporary] = "true"

@@ -2,7 +2,6 @@ package stack
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -74,7 +73,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 // origin tells the checkouts of projects apart, without giving away their paths.
 func origin(stack *compose.Project) string {
 	host, _ := os.Hostname()
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(host+"\x00"+stack.Dir)))[:16]
+	return state.DeployOrigin(host, stack.Dir)
 }
 
 // checkGuessedName handles a stack that is named after its directory. It prints the name, or refuses it if another

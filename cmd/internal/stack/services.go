@@ -43,6 +43,9 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		if err := plan.renewUnnamed(ctx, &s.Spec, old); err != nil {
 			return err
 		}
+		if err := plan.labelMountBackups(ctx, s); err != nil {
+			return err
+		}
 		plan.addComposeKeys(s, old)
 		plan.labelBesidePaths(&s.Spec, old)
 	}

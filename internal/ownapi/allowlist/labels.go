@@ -20,5 +20,6 @@ var labels = []string{
 
 // Label reports whether the label with a key is listed.
 func Label(key string) bool {
-	return slices.Contains(labels, key) || strings.HasPrefix(key, state.LabelPublish)
+	hasListedPrefix := strings.HasPrefix(key, state.LabelPublish) || strings.HasPrefix(key, state.LabelMountBackup)
+	return hasListedPrefix || slices.Contains(labels, key)
 }

@@ -151,6 +151,8 @@ var specCases = []specCase{
 	{`"Mounts":[{"Type":"bind","Source":"/etc/timezone","ReadOnly":true,"BindOptions":{"Propagation":"shared"}}]`,
 		"needs an admin", true},
 	{label(state.LabelBesidePaths, `["/etc/localtime"]`), "", false},
+	{label(state.LabelMountBackup+"/data", "true"), "", false},
+	{label(state.LabelProjectBinds, `["/root"]`), "", false},
 	{label(devices.Label, "/dev/dri"), "devices: the device /dev/dri needs an admin", true},
 	{label(devices.Label, "nvidia.com/gpu*1"), "the device 1 of nvidia.com/gpu needs an admin", true},
 	{`"TaskTemplate":{"ContainerSpec":{` + label(devices.Label, "/dev/sda") + `}}`, "the device /dev/sda", true},

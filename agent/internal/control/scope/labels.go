@@ -31,8 +31,9 @@ var (
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
 		state.LabelTemporary, devices.ProblemsLabel,
-		egresslist.Label,   // it only narrows what a task reaches
-		state.LabelAliases, // they apply only in the stack's own networks
+		state.LabelProjectBinds, // backups of paths go only to the swarm's store, which no deployer reads
+		egresslist.Label,        // it only narrows what a task reaches
+		state.LabelAliases,      // they apply only in the stack's own networks
 		// The values of these have checks of their own.
 		state.LabelWeb, state.LabelVolumeOffSite, sched.LabelLinkedVolumes, state.LabelBesidePaths,
 	})
@@ -60,7 +61,8 @@ func unlistedLabels(labels map[string]string, listed []string) (keys []string) {
 // labelUses returns the labels of a service and its container that are not free.
 func labelUses(s *swarm.ServiceSpec) (uses []use) {
 	for _, key := range unlistedLabels(s.Labels, serviceLabels) {
-		if !strings.HasPrefix(key, state.LabelPublish) { // it only narrows a published port
+		narrowsPort := strings.HasPrefix(key, state.LabelPublish)
+		if !narrowsPort && !strings.HasPrefix(key, state.LabelMountBackup) {
 			uses = append(uses, privilege("deploy.labels", key, "the label "+key, s.Labels[key]))
 		}
 	}
@@ -97,7 +99,7 @@ func innerLabelUses(composeKey string, labels map[string]string, listed []string
 // what an admin has allowed, because other labels would give the text another value.
 func templateInputs(text string, s *swarm.ServiceSpec) map[string]string {
 	if isTemplate(fixedPlaceholder.ReplaceAllString(text, "")) {
-		return s.Labels
+		return state.WithoutProjectBinds(s.Labels) // the leader adds it to a deployer's spec
 	}
 	return nil
 }

@@ -146,6 +146,9 @@ func (s *selection) keep(o state.Object, visible bool) {
 func (s *selection) ownsSet(set *state.VolumeSet) bool {
 	otherVolume := func(name string) bool { return !s.volumes[name] }
 	otherUser := func(u state.VolumeUser) bool { return !s.services[u.Service] }
+	if len(set.Paths) > 0 {
+		return len(set.Users) > 0 && !slices.ContainsFunc(set.Users, otherUser)
+	}
 	return len(set.Volumes) > 0 && !slices.ContainsFunc(set.Volumes, otherVolume) &&
 		!slices.ContainsFunc(set.Users, otherUser)
 }
@@ -161,6 +164,7 @@ func (s *selection) node(n *state.Node) *state.Node {
 		UsedDuplicates: only(n.UsedDuplicates, func(u state.UsedDuplicate) bool { return s.services[u.Service] }),
 		Records:        only(n.Records, func(r state.DataRecord) bool { return s.services[r.Service] }),
 		Paths:          only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
+		MachinePaths:   only(n.MachinePaths, func(p state.MachinePath) bool { return s.paths[p.Path] }),
 		Discards:       s.ownDiscards(n),
 		BindSources:    onlyKeys(n.BindSources, s.paths),
 	}

@@ -2,6 +2,7 @@ package validate
 
 import (
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -73,6 +74,22 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 				"this name: call it %[1]s-{{.Task.Slot}}, or run one replica. To let them share one volume, "+
 				"set the label %s=%s", source, state.LabelVolumePlacement, state.VolumesShared)
 		}
+	}
+	return nil
+}
+
+// validateMountBackup checks a label that begins with state.LabelMountBackup. Its target need not be among the spec's
+// mounts, because images have volumes too.
+func validateMountBackup(key, value string) error {
+	target := strings.TrimPrefix(key, state.LabelMountBackup)
+	isPath := path.IsAbs(target) || strings.HasPrefix(target, "{{")
+
+	switch {
+	case !isPath || target != path.Clean(target):
+		return apierr.Invalid("invalid label %s: must end with a mount's path in the container, as in %s/media", key,
+			state.LabelMountBackup)
+	case value != "true" && value != "false":
+		return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, key, value)
 	}
 	return nil
 }

@@ -29,6 +29,14 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if value != "true" && value != "false" {
 				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
 			}
+		case strings.HasPrefix(k, state.LabelMountBackup):
+			if err := validateMountBackup(k, value); err != nil {
+				return err
+			}
+		case k == state.LabelProjectBinds:
+			if state.ProjectBinds(s.Labels) == nil {
+				return apierr.Invalid(`invalid label %s: must list absolute paths, such as ["/srv/shop/data"]`, k)
+			}
 		case k == state.LabelUnnamedGeneration:
 			if _, err := strconv.ParseUint(value, 10, 64); err != nil {
 				return apierr.Invalid("invalid label %s=%q: must be a number", k, value)
@@ -54,7 +62,7 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			}
 		case strings.HasPrefix(k, volumeLabels) && k != state.LabelVolumeWait:
 			others := append(state.CopyLabels(), state.LabelSharedBinds, state.LabelVolumePlacement,
-				state.LabelVolumeBackup)
+				state.LabelVolumeBackup, state.LabelMountBackup+"TARGET")
 			return apierr.Invalid("unknown label %s: for volumes there are %s, %s", k, state.LabelVolumeWait,
 				strings.ReplaceAll(strings.Join(others, ", "), volumeLabels, "."))
 		case k == state.LabelUpdateTimeout:
