@@ -120,6 +120,7 @@ func (a *agent) buildNetwork() (err error) {
 		Fence: func(assigned state.Assignments) {
 			a.sockets.joinMesh(assigned.Nodes[a.node.ID].Mesh.Addr)
 			a.volumes.Assign(assigned)
+			a.facts.Assign(assigned)
 		},
 		Tasks: func(tasks map[string]state.AssignedTask) { a.worker.Assign(tasks) },
 	})
@@ -142,6 +143,7 @@ func (a *agent) buildSession() (err error) {
 		Engine:     a.node.engine,
 		StartError: func() string { return "" },
 		HasSets:    func() bool { return a.volumes.HasSets() },
+		Measure:    a.node.disk.measure,
 		MeshKey:    a.node.meshKey,
 		Trusts:     a.identity().Trusts,
 		Changed:    func() { a.session.Refresh() },

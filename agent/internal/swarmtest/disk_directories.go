@@ -1,6 +1,7 @@
 package swarmtest
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -74,6 +75,18 @@ func (d *memoryDisk) createdPaths() (paths []state.DataPath) {
 		}
 	}
 	return paths
+}
+
+// measure implements facts.Config.Measure.
+func (d *memoryDisk) measure(_ context.Context, path string, limit int64) (int64, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	dir := d.directories[path]
+	if dir == nil {
+		return 0, fmt.Errorf("%s does not exist", path)
+	}
+	return min(int64(len(dir.file)), limit), nil
 }
 
 func (d *memoryDisk) bindSource(path string) state.BindSource {
