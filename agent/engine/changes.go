@@ -94,13 +94,13 @@ func changes(layer io.Reader, image fs.FS) ([]archive.Change, error) {
 		h, err := r.Next()
 		if err == io.EOF {
 			slices.SortFunc(out, func(a, b archive.Change) int { return strings.Compare(a.Path, b.Path) })
-			return out, nil
+			return withoutBareEtc(out), nil
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read the changed files: %w", err)
 		}
 		name := path.Join("/", h.Name)
-		if name == "/" {
+		if name == "/" || isInitFile(h) {
 			continue
 		}
 		change := archive.Change{Path: name, Kind: archive.ChangeAdd}

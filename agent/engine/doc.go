@@ -28,6 +28,7 @@
 //	creator           create.go: docker create and its defaults; mounts.go: volumes, bind mounts and tmpfs
 //	lifecycle         lifecycle.go: start, stop, kill, pause, restart policies; remove.go; health.go: health checks
 //	launcher          launch.go: starting the shim; spec.go: the OCI configuration; etc_files.go: hosts, resolv.conf
+//	                  init_files.go: /.dockerenv and /etc/mtab
 //	                  native.go, gvisor.go, plain.go: what the kernel, gVisor, and gVisor without namespaces add
 //	                  users.go; guess.go: who owns the files with a single user; range.go: with a range of IDs
 //	                  devices.go: devices by path and through CDI

@@ -106,6 +106,7 @@ func TestEngine(t *testing.T) {
 			testLimits(t, e)
 			testLife(t, e)
 			testCopy(t, e)
+			testInitFiles(t, e)
 			testFilling(t, e)
 			testAttach(t, e)
 			testTerminated(t, e)

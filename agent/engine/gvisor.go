@@ -67,9 +67,6 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 		o.Annotations[hint+"source"] = filepath.Join(c.dir, bindsDir)
 		o.Annotations[hint+"type"], o.Annotations[hint+"share"] = "tmpfs", "container"
 	}
-	if _, err := os.Stat(c.written()); err == nil {
-		o.Annotations["dev.gvisor.tar.rootfs.upper"] = c.written()
-	}
 	if l.ids.Single() {
 		recordOwners(c, s, o)
 	}
@@ -77,13 +74,20 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 	if err := errors.Join(limitGVisor(c, s, o), filterGVisor(c, s, o), resolveMounts(files, o.Mounts)); err != nil {
 		return err
 	}
-	if !c.HostConfig.ReadonlyRootfs {
+
+	// gVisor's own read-only root has no upper layer, and so no init files. Only `docker cp` can do without them.
+	isHolder := c.standsFor != nil
+	if c.HostConfig.ReadonlyRootfs && isHolder && hasMountPoints(files, o) {
+		o.Root.Readonly = true
 		return nil
 	}
-	o.Root.Readonly = hasMountPoints(files, o)
-	if o.Root.Readonly || c.standsFor != nil {
+	if err := addUpper(c, files, o); err != nil {
+		return err
+	}
+	if !c.HostConfig.ReadonlyRootfs || isHolder {
 		return nil
 	}
+
 	l.mountInit(o)
 	return native.ReadOnly(o.Process, runsc.Capabilities())
 }

@@ -45,6 +45,7 @@ func testNative(t *testing.T, program string) {
 					testUsers(t, e)
 					testLimits(t, e)
 					testLife(t, e)
+					testInitFiles(t, e)
 					testAttach(t, e)
 					testCrash(t, e)
 					testCopyOntoMount(t, e)

@@ -54,6 +54,7 @@ func TestPlainEngine(t *testing.T) {
 	testLimits(t, e)
 	testLife(t, e)
 	testCopy(t, e)
+	testInitFiles(t, e)
 	testTerminated(t, e)
 }
 

@@ -16,6 +16,11 @@ import (
 // owners is a command that prints the owner, group and mode of files.
 const owners = "stat -c %u:%g:%a "
 
+// containerMarks is a script that looks for the file by which programs know that they run in a container, of which
+// Podman has its own, and for /proc in /etc/mtab.
+const containerMarks = "test -f /.dockerenv -o -f /run/.containerenv && echo container; " +
+	"grep ' /proc ' /etc/mtab | cut -d ' ' -f 2"
+
 // conformanceCases are the expectations of TestConformance. They are the same for all engines.
 var conformanceCases = []conformanceCase{
 	{
@@ -119,6 +124,25 @@ var conformanceCases = []conformanceCase{
 		check: prints("cat /run/secrets/key /etc/app.conf; "+owners+"/run/secrets/key /scratch; "+
 			"touch /scratch/file; touch /var/file 2>/dev/null || echo read-only; stat -f -c %T /scratch",
 			"sesame sesame 1000:1001:400 0:0:1777 read-only tmpfs"),
+	}, {
+		name:  "files/marks of a container",
+		check: prints(containerMarks, "container /proc"),
+	}, {
+		name: "files/marks of a container with a read-only root",
+		service: `
+			user: "1000:1001"
+			read_only: true`,
+		check: prints(containerMarks, "container /proc"),
+	}, {
+		name: "files/host name beside a volume",
+		service: `
+			volumes: ["data:/owned"]`,
+		rest: "volumes: {data: }",
+		check: func(t *testing.T, p *project) {
+			name := p.run(t, "hostname")
+			p.lab.On(t, 1, "service", "update", "--force", p.app)
+			p.expect(t, "hostname; cat /etc/hostname; grep -cw "+name+" /etc/hosts", name+" "+name+" 1")
+		},
 	},
 
 	{

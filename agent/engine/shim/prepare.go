@@ -152,6 +152,11 @@ func (s *shim) prepareNative() (err error) {
 		return err
 	}
 	s.mounts = append(s.mounts, root)
+	if !s.spec.Build {
+		if err := s.addInitFiles(root); err != nil {
+			return fmt.Errorf("add /.dockerenv and /etc/mtab: %w", err)
+		}
+	}
 	if len(s.spec.IPC) > 0 {
 		if err := s.prepareIPC(); err != nil {
 			return err
