@@ -39,6 +39,8 @@ const (
 	Load = "meshswarm-example/load:1"
 	// Prometheus is that of examples/monitoring. It is made only by name.
 	Prometheus = "meshswarm-example/prometheus:1"
+	// RabbitMQ is made only by name. `sh /rabbitmq rabbitmqctl …` controls it.
+	RabbitMQ = "meshswarm-example/rabbitmq:1"
 	// Applications and Daemons have the programs of the tests in integration/runtimes. They are made only by name.
 	Applications = "meshswarm-example/applications:1"
 	Daemons      = "meshswarm-example/daemons:1"
@@ -83,6 +85,9 @@ var recipes = []recipe{
 	{name: Load, file: "load.tar", make: makeLoad, rare: true, changes: []string{`CMD ["iperf3","--server"]`}},
 	{name: Prometheus, file: "prometheus.tar", make: makePrometheus, rare: true, changes: []string{
 		`ENTRYPOINT ["/usr/bin/prometheus"]`, `EXPOSE 9090`,
+	}},
+	{name: RabbitMQ, file: "rabbitmq.tar", make: makeRabbitMQ, rare: true, changes: []string{
+		`CMD ["sh","/rabbitmq","rabbitmq-server"]`, `VOLUME /var/lib/rabbitmq`,
 	}},
 	{name: Applications, file: "applications.tar", make: makeApplications, rare: true, changes: []string{`CMD ["sh"]`}},
 	{name: Daemons, file: "daemons.tar", make: makeDaemons, rare: true, changes: []string{`CMD ["sh"]`}},
