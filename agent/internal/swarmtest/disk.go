@@ -43,6 +43,8 @@ type memoryVolume struct {
 	created time.Time
 	taken   time.Time // when it arrived, or a task last got it
 	path    string    // of the machine, if the volume only stands for that
+	// isForeign is set from its arrival until a task gets it. The node cannot compare it with its seed before that.
+	isForeign bool
 }
 
 func newMemoryDisk(fault *Fault, changed func()) *memoryDisk {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -16,7 +17,7 @@ import (
 // directory is a directory of a machine, with one file.
 type directory struct {
 	file string
-	// record is set if the directory was created for a task.
+	// record is set if the directory was created for a task, or has the data of its service.
 	record *state.DataPath
 }
 
@@ -51,6 +52,31 @@ func (d *memoryDisk) mountDirectory(path string, m mount.Mount, t state.Task) er
 	return nil
 }
 
+// recordDataDirectories records the directories of the user in which a task keeps its service's own data.
+func (d *memoryDisk) recordDataDirectories(t state.AssignedTask) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	spec := &swarm.ServiceSpec{TaskTemplate: t.Spec}
+	spec.Name, spec.Labels = t.Task.ServiceName, t.ServiceLabels
+	for _, data := range state.DataOf(spec, nil) {
+		path := t.ExpandPath(data.Path, swarm.NodeDescription{})
+		dir := d.directories[path]
+		leavesData := data.IsOwn() && !data.ReadOnly && t.Task.Slot > 0
+		if dir == nil || dir.record != nil || !leavesData {
+			continue
+		}
+
+		dir.record = &state.DataPath{
+			Kind:    state.PathDirectory,
+			Path:    path,
+			Service: t.Task.ServiceName,
+			Slot:    t.Task.Slot,
+			Created: time.Now().Unix(),
+		}
+	}
+}
+
 // fillDirectoryLocked puts a restored path in place, if that is still missing or empty.
 func (d *memoryDisk) fillDirectoryLocked(v memoryVolume) error {
 	switch isOccupied := d.isOccupiedLocked(v); {
@@ -65,8 +91,8 @@ func (d *memoryDisk) fillDirectoryLocked(v memoryVolume) error {
 	return nil
 }
 
-// createdPaths returns the directories that were created for tasks, and that tasks write to.
-func (d *memoryDisk) createdPaths() (paths []state.DataPath) {
+// recordedPaths returns the directories with a record that tasks write to.
+func (d *memoryDisk) recordedPaths() (paths []state.DataPath) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, path := range slices.Sorted(maps.Keys(d.directories)) {

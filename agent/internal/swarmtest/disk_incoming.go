@@ -63,6 +63,7 @@ func (d *memoryDisk) Commit(ctx context.Context, tag string) error {
 			}
 
 			v.From = ""
+			v.isForeign = true
 			v.created, v.taken = time.Now(), time.Now()
 			d.volumes[v.Name] = &v
 		}

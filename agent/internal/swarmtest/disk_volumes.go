@@ -30,6 +30,7 @@ func (d *memoryDisk) mountVolume(name string, labels map[string]string) error {
 	if d.volumes[name] == nil {
 		d.volumes[name] = &memoryVolume{Volume: disk.Volume{Name: name, Labels: labels}, created: time.Now()}
 	}
+	d.volumes[name].isForeign = false
 	return nil
 }
 
@@ -46,6 +47,7 @@ func (d *memoryDisk) mountKept(labels map[string]string) string {
 	}
 
 	v.taken = time.Now()
+	v.isForeign = false
 	return v.Name
 }
 
@@ -98,7 +100,7 @@ func (d *memoryDisk) list() []state.Volume {
 			Service:   v.Labels[state.LabelService],
 			Slot:      v.slot(),
 			Created:   v.created.UTC(),
-			Unchanged: hasSeed && v.File == "",
+			Unchanged: hasSeed && v.File == "" && !v.isForeign,
 		})
 	}
 	return list

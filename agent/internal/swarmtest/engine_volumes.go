@@ -135,7 +135,7 @@ func (e *engine) DataPaths(context.Context) ([]state.DataPath, error) {
 	}
 	slices.SortFunc(dropped, func(a, b state.DataPath) int { return cmp.Compare(a.Service+a.Path, b.Service+b.Path) })
 
-	return slices.Concat(e.node.disk.createdPaths(), kept, dropped), nil
+	return slices.Concat(e.node.disk.recordedPaths(), kept, dropped), nil
 }
 
 func (e *engine) VolumesDir() string { return "" }

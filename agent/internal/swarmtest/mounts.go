@@ -79,6 +79,7 @@ func (n *Node) prepareMounts(t state.AssignedTask) (mounts []Mount, _ error) {
 		mounts = append(mounts, prepared)
 	}
 
+	n.disk.recordDataDirectories(t)
 	return append(mounts, n.prepareUnnamed(t)...), nil
 }
 
