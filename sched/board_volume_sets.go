@@ -54,7 +54,8 @@ func (b *board) takeSets(v state.View, changes []state.Change) {
 func sameForTasks(a, b *state.VolumeSet) bool {
 	sameState := a.Open() == b.Open() && a.Behind() == b.Behind() && (a.Change == nil) == (b.Change == nil)
 	sameContent := a.Policy == b.Policy && a.Unnamed == b.Unnamed && slices.Equal(a.Volumes, b.Volumes)
-	return a.Holder == b.Holder && sameState && sameContent
+	sameUsers := a.InPlace == b.InPlace && (!b.InPlace || slices.Equal(a.Users, b.Users))
+	return a.Holder == b.Holder && sameState && sameContent && sameUsers
 }
 
 // setOf returns the first set that contains one of a task's volumes and satisfies accept, and that volume's name. A nil
@@ -71,6 +72,9 @@ func (b *board) setOf(t *state.Task, accept func(*state.VolumeSet) bool) (*state
 func (b *board) displaced(t *state.Task) bool {
 	if b.sets.count == 0 || !wasAssigned(t) {
 		return false
+	}
+	if b.data.IsRestoredUnder(t) {
+		return true
 	}
 	s, _ := b.setOf(t, func(s *state.VolumeSet) bool {
 		leaves := s.Holder == t.NodeID && !s.Open() && !b.endsOnReturn(s)

@@ -148,7 +148,7 @@ func (ex *explainer) explainSets(e *explanation) {
 		if !slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == e.Service }) {
 			continue
 		}
-		e.summarize("volume %s is on %s", s.Name(), b.data.NodeName(s.Holder))
+		e.summarize("volume %s is on %s", s.PublicName(), b.data.NodeName(s.Holder))
 		if text := s.CopiesText(b.data.NodeName, b.now); text != "" {
 			e.summary = reason.Sprintf("%s, with copies: %s", e.summary, text)
 		}

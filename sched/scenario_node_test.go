@@ -20,7 +20,7 @@ func (s *scenario) node(id string, args []string) {
 		op = state.Op{Action: state.Update, Object: n, Expected: is.Modified}
 	}
 	n.Role = swarm.NodeRole(one(o, "role", "worker"))
-	n.Description.Hostname = id
+	n.Description.Hostname = one(o, "hostname", id)
 	n.Description.Platform = swarm.Platform{OS: "linux", Architecture: one(o, "arch", "x86_64")}
 	n.Description.Resources = swarm.Resources{NanoCPUs: int64(number(o, "cpus", 4) * 1e9),
 		MemoryBytes: int64(number(o, "mem", 1024)) << 20}

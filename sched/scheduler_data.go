@@ -7,7 +7,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/internal/placement"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
@@ -234,7 +233,7 @@ func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 	if s.b.sets.count == 0 || service == nil {
 		return tasks
 	}
-	if len(r.volumes) == 0 && service.PreStart == nil && !state.KeepsUnnamed(service.Spec.Labels) {
+	if !s.b.data.MayTie(r.data) && service.PreStart == nil {
 		return tasks
 	}
 	sets := s.b.view.VolumeSets()
@@ -246,8 +245,11 @@ func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 		volumes := s.b.data.Volumes(r.data, q.task.Task)
 		for _, set := range sets {
 			mounts := slices.ContainsFunc(volumes, func(name string) bool { return slices.Contains(set.Volumes, name) })
+			if set.InPlace {
+				mounts = set.UsedBy(q.task.Task)
+			}
 			if volumeset.AwaitsSnapshot(s.b.view, set, service, mounts) {
-				s.refuse(q.task.Task, reason.Sprintf("waits for a snapshot of volume %s", set.Name()))
+				s.refuse(q.task.Task, reason.Sprintf("waits for a snapshot of volume %s", set.PublicName()))
 				return true
 			}
 		}

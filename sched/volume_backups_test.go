@@ -2,6 +2,9 @@ package sched
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -34,6 +37,17 @@ func (s *scenario) backupCommand(f []string) (printed string) {
 		secret.Spec.Name = f[1]
 		s.apply(state.Op{Action: state.Create, Object: secret})
 		return ""
+	case "in-place":
+		return s.setsInPlace()
+	case "found": // found NODE PATH MIB|ERROR: the node has looked at a path, and has 100 MiB free
+		s.changeNode(f[1], func(n *state.Node) { reportPath(n, f[2], f[3]) })
+		return ""
+	case "give-up": // give-up VOLUME@NODE
+		set, _ := v.FindVolumeSet(volumeRef(f[1]))
+		s.applyAny(VolumePlanner(v, s.clock.Now()).GiveUp(set))
+		return ""
+	case "level": // level old|new
+		c.Level = map[string]int{"old": state.Oldest, "new": state.Level}[f[1]]
 	case "state", "volumes":
 		c.Backups = &state.Backups{Store: []byte("file"), Volumes: f[0] == "volumes"}
 	case "stop":
@@ -60,7 +74,42 @@ func (s *scenario) backupSets() string {
 
 func (s *scenario) backupGaps() (text string) {
 	for _, g := range VolumePlanner(s.store.View(), s.clock.Now()).BackupGaps() {
-		text += fmt.Sprintf("lacks %s of %s: %s\n", g.Name, g.Service, g.Cause)
+		text += strings.TrimSpace(fmt.Sprintf("lacks %s of %s: %s %s", g.Name, g.Service, g.Cause, g.Err)) + "\n"
 	}
 	return text
+}
+
+func (s *scenario) setsInPlace() string {
+	rows := []string{"SET\tMEMBERS\tHOLDER\tUSERS\tPASSIVE\tIN PLACE\tOFF-SITE"}
+	for _, set := range s.store.View().VolumeSets() {
+		var users []string
+		for _, u := range set.Users {
+			users = append(users, fmt.Sprint(u.Service, ".", u.Slot))
+		}
+
+		if len(set.Volumes) > 0 {
+			rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%d\t%t\t%s", set.ID, set.Members(), set.Holder, users,
+				len(set.Passive), set.InPlace, or(set.Copy(state.OffSite).Snapshot)))
+		}
+	}
+	return table(rows...) + s.backupGaps()
+}
+
+func reportPath(n *state.Node, at, result string) {
+	found := state.MachinePath{Path: at, Err: result}
+	if mib, err := strconv.ParseInt(result, 10, 64); err == nil {
+		found = state.MachinePath{Path: at, Size: mib << 20}
+	}
+
+	n.MachinePaths = slices.DeleteFunc(n.MachinePaths, func(m state.MachinePath) bool { return m.Path == at })
+	n.MachinePaths = append(n.MachinePaths, found)
+	n.Disk.Snapshots = 100 << 20
+}
+
+// volumeRef replaces a path with its name, as the command does.
+func volumeRef(ref string) string {
+	if at, _ := state.SplitVolumeRef(ref); strings.HasPrefix(at, "/") {
+		return state.PathVolume(at) + strings.TrimPrefix(ref, at)
+	}
+	return ref
 }

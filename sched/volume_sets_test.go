@@ -24,6 +24,9 @@ func (s *scenario) setCommand(f []string) (printed string) {
 	planner.NewID = s.newID
 	var op state.Op
 	var err error
+	if len(f) > 1 {
+		f[1] = volumeRef(f[1])
+	}
 	switch f[0] {
 	case "use":
 		set := s.store.View().VolumeSets()[0]
@@ -98,7 +101,7 @@ func (s *scenario) setCommand(f []string) (printed string) {
 	if err != nil {
 		return err.Error() + "\n"
 	}
-	s.apply(op)
+	s.applyAny(planner.TakeOver(op))
 	return ""
 }
 
@@ -192,7 +195,9 @@ func (w *world) stepSet(set *state.VolumeSet) {
 	}
 	if set.Arriving && v.Node(set.Holder).Answers() {
 		for _, name := range set.Volumes {
-			w.arrive(set, name)
+			if set.Paths[name] == "" {
+				w.arrive(set, name)
+			}
 		}
 		w.reportSet(set, set.Holder, state.VolumeSetReport{Status: &state.HolderStatus{}, Terms: set.Terms})
 	}

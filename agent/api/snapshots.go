@@ -58,9 +58,9 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 func (s snapshotRoutes) find(
 	ctx context.Context, v state.View, volume string, reach reachQuery,
 ) (ownapi.SnapshotList, error) {
-	sets, own := v.VolumeSets(), v.VolumeSetOf(volume)
-	if own != nil {
-		sets = []*state.VolumeSet{own}
+	sets, own := v.VolumeSets(), setsWith(v, volume)
+	if len(own) > 0 {
+		sets = own
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotsTimeout)
 	defer cancel()
@@ -79,11 +79,21 @@ func (s snapshotRoutes) find(
 	}
 	slices.Sort(all.Warnings)
 	all.Warnings = slices.Compact(all.Warnings)
-	if volume != "" && own == nil && len(all.Snapshots) == 0 {
+	if volume != "" && len(own) == 0 && len(all.Snapshots) == 0 {
 		return all, apierr.NotFound("volume %s has no snapshots in this swarm: the label %s of a service makes "+
 			"them, and --outside FILE reads the off-site ones", volume, state.LabelVolumeCopies)
 	}
 	return all, nil
+}
+
+// setsWith returns the sets that have a volume of this name. There are several if nodes each have their own. A set that
+// no service uses any more is left out beside one that a service does.
+func setsWith(v state.View, volume string) []*state.VolumeSet {
+	sets, ordinary := v.InPlaceSets(volume), v.VolumeSetOf(volume)
+	if ordinary == nil {
+		return sets
+	}
+	return append(slices.DeleteFunc(sets, func(s *state.VolumeSet) bool { return len(s.Users) == 0 }), ordinary)
 }
 
 // ofSet asks the holder and the keepers of a set at once, and merges their answers.
@@ -158,8 +168,10 @@ func (s snapshotRoutes) read(
 		return err
 	}
 	volume, id := vars["name"], r.FormValue("id")
-	set := v.VolumeSetOf(volume)
-	if set == nil {
+	var set *state.VolumeSet
+	if sets := setsWith(v, volume); len(sets) == 1 {
+		set = sets[0]
+	} else {
 		all, err := s.find(ctx, v, volume, reachQuery{})
 		if err != nil {
 			return err

@@ -60,6 +60,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	out.ExpiringUsers = control.ExpiringUsers(v, s.cfg.Now())
 	out.Overlaps = control.SwarmOverlaps(v)
 	if c := v.Cluster(); c != nil {
+		out.LostVolumes = c.LostVolumes
 		out.LostChanges = ownapi.LostChangesOf(c.Spec.Labels)
 	}
 	return httputils.WriteJSON(w, http.StatusOK, out)

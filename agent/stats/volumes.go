@@ -50,6 +50,9 @@ func (s *snapshot) writeVolumes(w io.Writer) {
 		sets = append(sets, series[*state.VolumeSet]{labels("volume", volumes, "node", name(set.Holder)), set})
 		for _, id := range set.Places() {
 			text := labels("volume", volumes, "node", name(id), "node_id", id)
+			if set.InPlace { // several nodes have such a set, and each sends it to the same place
+				text = labels("volume", volumes+"@"+name(set.Holder), "node", name(id), "node_id", id)
+			}
 			c := set.Copy(id)
 			c.WAL = c.UpTo(s.lastHeard(set.Holder))
 			copies = append(copies, series[state.VolumeCopy]{text, c})

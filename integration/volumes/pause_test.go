@@ -55,11 +55,9 @@ func (k kindsOfNodes) besideWriter(t *testing.T, node string) {
 		last = counts["z"]
 		goesOn()
 	}
-	if _, said := k.export(t, name, "--node", node, "--pause", "1ms"); !strings.Contains(said,
-		"not crash-consistent") ||
-		!strings.Contains(said, "budget") {
-		t.Errorf("without time for a pause the export says %q", said)
-	}
+	earlier, _ := k.export(t, name, "--node", node, "--pause", "1m")
+	k.refused(t, "not be crash-consistent", "volume", "export", "-o", earlier, "--node", node, "--pause", "1ms", name)
+	eachFile(t, earlier, func(*tar.Header, []byte) {}) // it is still whole
 
 	agent := lab.AgentOf(t, k.others[node].PID(t))
 	lab.Eventually(t, 2*time.Minute, "a node that stands still in a pause", func() error {

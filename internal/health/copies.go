@@ -35,7 +35,8 @@ type setCheck struct {
 func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (out []Problem) {
 	for _, s := range sets {
 		c := setCheck{VolumeSet: s, nodes: nodes, now: now}
-		if len(s.Volumes) > 0 {
+		isLeftOver := s.InPlace && len(s.Users) == 0 && !s.Policy.Active() // it ends by itself
+		if len(s.Volumes) > 0 && !isLeftOver {
 			c.holder()
 			c.changes()
 			c.requests()
@@ -87,13 +88,19 @@ func (c *setCheck) age(at time.Time) time.Duration { return max(c.now.Sub(at), 0
 // holder checks the set's holder, the node on which its volumes are used, and then its snapshots and copies.
 func (c *setCheck) holder() {
 	inspect := "meshswarm volume inspect " + c.Volumes[0]
+	if len(c.Paths) > 0 {
+		inspect = "meshswarm volume snapshots " + c.Ref()
+	}
 	if c.Behind() && c.Change == nil {
 		c.add(Error, "holder", inspect, "%s", c.Problem)
 		return
 	}
 	if s := c.node(c.Holder).Status.State; s == "" || s == swarm.NodeStateDown {
-		severity, command := Error, "meshswarm volume restore "+c.Volumes[0]
+		severity, command := Error, "meshswarm volume restore "+c.Ref()
 		text := "is on " + c.name(c.Holder) + ", which is lost"
+		if c.InPlace {
+			text = "is on " + c.HolderName + ", which is lost (`meshswarm volume rm --force " + c.Ref() + "` gives it up)"
+		}
 		if c.Problem != "" {
 			text += ", and " + c.Problem
 		}
@@ -177,7 +184,7 @@ func (c *setCheck) inheritedBackup() string {
 // copies reports the copies that fail or are late. A copy is late when it is overdue by one more snapshot interval,
 // plus a minute for sending it.
 func (c *setCheck) copies() {
-	command := "meshswarm volume snapshots " + c.Volumes[0]
+	command := "meshswarm volume snapshots " + c.Ref()
 	if ago := c.age(c.OffSiteEnded); ago < changeNamed {
 		c.add(Warning, state.OffSite, command, "has had no off-site backup for %s, because the label %s was removed "+
 			"from its service: if that was a mistake, set the label or x-copies.outside again", ago,
@@ -228,7 +235,7 @@ func (c *setCheck) gaps() {
 		if x.Gaps > 1 {
 			earlier = fmt.Sprintf(", the last of %d such gaps", x.Gaps)
 		}
-		c.add(Info, "gap "+id, "meshswarm volume snapshots "+c.Volumes[0]+flag,
+		c.add(Info, "gap "+id, "meshswarm volume snapshots "+c.Ref()+flag,
 			"cannot be restored from %s to a time between %s and %s UTC%s", place,
 			x.GapFrom.UTC().Format(time.DateTime), x.GapTo.UTC().Format(time.DateTime), earlier)
 	}
@@ -300,7 +307,7 @@ func (c *setCheck) progress() string {
 func (c *setCheck) requests() {
 	for _, q := range c.Requests {
 		if q.Service != "" && q.Err != "" {
-			c.add(Warning, "request "+q.Service, "meshswarm volume snapshots "+c.Volumes[0],
+			c.add(Warning, "request "+q.Service, "meshswarm volume snapshots "+c.Ref(),
 				"was not snapshotted before service %s was changed %s ago: %s", q.Service, c.age(q.Since), q.Err)
 		}
 	}

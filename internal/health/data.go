@@ -133,7 +133,7 @@ func hasMoved(paths []state.NodePath, node string, p state.NodePath) bool {
 func withoutMoved(paths []state.NodePath, sets []*state.VolumeSet) []state.NodePath {
 	return slices.DeleteFunc(slices.Clone(paths), func(p state.NodePath) bool {
 		return p.Kind == state.PathKept && slices.ContainsFunc(sets, func(s *state.VolumeSet) bool {
-			return s.Holder != p.NodeID && slices.Contains(s.Volumes, p.Volume)
+			return !s.InPlace && s.Holder != p.NodeID && slices.Contains(s.Volumes, p.Volume)
 		})
 	})
 }
@@ -199,7 +199,7 @@ func diskProblems(nodes []swarm.Node, stats ownapi.Stats) (out []Problem) {
 		name := cmp.Or(n.Description.Hostname, n.ID)
 		text := "has a failing disk (" + err + "): repair or replace it"
 		for _, s := range stats.VolumeSets {
-			if s.Holder == n.ID && len(s.Volumes) > 0 && s.Change == nil {
+			if s.Holder == n.ID && len(s.Volumes) > 0 && s.Change == nil && !s.InPlace {
 				text += "; `meshswarm volume restore " + s.Volumes[0] + "` restores the volume from a copy"
 			}
 		}

@@ -25,7 +25,7 @@ func DataOfNode(n *swarm.Node, stats ownapi.Stats) (out []string) {
 		if s.Holder == n.ID && len(s.Volumes) > 0 && hasCopy(s) {
 			copied = append(copied, s.Volumes...)
 			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: `meshswarm volume restore %s` restores it "+
-				"from the last one", s.Name(), s.Volumes[0])))
+				"from the last one", s.Name(), s.Ref())))
 		}
 	}
 	out = append(out, unreplicatedOn(n.ID, stats.Volumes, copied, func(string) string {

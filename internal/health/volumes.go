@@ -26,7 +26,7 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 			continue
 		}
 		if i := slices.IndexFunc(stats.VolumeSets,
-			func(s *state.VolumeSet) bool { return slices.Contains(s.Volumes, u.Name) }); i >= 0 {
+			func(s *state.VolumeSet) bool { return !s.InPlace && slices.Contains(s.Volumes, u.Name) }); i >= 0 {
 			if s := stats.VolumeSets[i]; s.Change != nil || len(s.Former) > 0 || s.Behind() {
 				continue // the nodes give up the other one themselves, or it is the one that counts
 			}
@@ -85,9 +85,11 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 			continue
 		}
 		has := hasCopy(s)
-		restore := "without this node, `meshswarm volume restore " + s.Volumes[0] + "` restores it from the last copy"
+		restore := "without this node, `meshswarm volume restore " + s.Ref() + "` restores it from the last copy"
 		var text string
 		switch {
+		case has && s.InPlace:
+			text = "is backed up, and stays on this node; " + restore
 		case has && s.BackupOnly:
 			text = "is backed up, but a drain does not move it: `meshswarm volume move " + s.Volumes[0] +
 				" --to NODE` does; " + restore

@@ -16,7 +16,7 @@ func (c *setCheck) wal() {
 	if c.BackupOnly && c.Reasons.Of(c.Status.NoWAL).Code == reason.OtherData {
 		severity = Info // nobody has asked for more than a backup
 	}
-	c.add(severity, "wal", "meshswarm volume snapshots "+c.Volumes[0],
+	c.add(severity, "wal", "meshswarm volume snapshots "+c.Ref(),
 		"is copied only by snapshots, without PostgreSQL's WAL in between: %s", c.Status.NoWAL)
 }
 

@@ -83,13 +83,24 @@ func (c Client) ImportPass(
 	ctx context.Context, node string, v snapshot.Volume, send func(snapshot.Sink) error,
 ) (Imported, error) {
 	labels, _ := json.Marshal(v.Labels) // strings cannot fail
+	return c.importPass(ctx, Path(PathNodeImport, node, "volume", v.Name, "labels", string(labels)), send)
+}
+
+// ImportPath is ImportPass into a directory of the node's machine, which must be missing or empty.
+func (c Client) ImportPath(
+	ctx context.Context, node, volume, dir string, send func(snapshot.Sink) error,
+) (Imported, error) {
+	return c.importPass(ctx, Path(PathNodeImport, node, "volume", volume, "path", dir), send)
+}
+
+func (c Client) importPass(ctx context.Context, path string, send func(snapshot.Sink) error) (Imported, error) {
 	r, w := io.Pipe()
 	sent := make(chan error, 1)
 	go func() {
 		sent <- send(snapshot.NewEncoder(w))
 		w.Close() // the node refuses a pass without its end, and removes the volume before it answers
 	}()
-	imported, err := c.importAt(ctx, Path(PathNodeImport, node, "volume", v.Name, "labels", string(labels)), r)
+	imported, err := c.importAt(ctx, path, r)
 	r.Close()
 	if cause := <-sent; cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
 		return imported, cause

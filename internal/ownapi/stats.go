@@ -26,6 +26,8 @@ type Stats struct {
 	Volumes []state.ServiceVolume `json:"Volumes,omitempty"`
 	// VolumeSets are the volumes that have copies or are moving.
 	VolumeSets []*state.VolumeSet `json:"VolumeSets,omitempty"`
+	// LostVolumes are the volumes and directories of removed nodes for which tasks would wait.
+	LostVolumes []state.LostVolume `json:"LostVolumes,omitempty"`
 	// StopFirst has the IDs of the services with the automatic update order whose next update stops a task first,
 	// because a volume of that task has data, or may get some when the task stops.
 	StopFirst []string `json:"StopFirst,omitempty"`

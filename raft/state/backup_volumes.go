@@ -75,13 +75,9 @@ func (b *Backups) StoreID() string {
 	return "swarm-store-" + hex.EncodeToString(sum[:8])
 }
 
-// WantsBackup reports whether the swarm's backup of volumes is meant for a service with these labels.
-func WantsBackup(labels map[string]string) bool {
-	if text, ok := labels[LabelVolumeBackup]; ok {
-		return text == "true"
-	}
-	return labels[LabelStack] != ""
-}
+// WantsBackup reports whether a service with these labels has not declined the swarm's backup as a whole. Data.Backup
+// decides about each of its mounts.
+func WantsBackup(labels map[string]string) bool { return labels[LabelVolumeBackup] != "false" }
 
 // BackupPolicy returns the policy of a service whose volumes go to the SwarmStore, and to no keeper.
 func BackupPolicy(labels map[string]string) CopyPolicy {
@@ -116,8 +112,8 @@ func (p CopyPolicy) WithSwarmStore() CopyPolicy {
 // Replicated reports whether the services of a set have asked for its snapshots. A drain moves only such a set.
 func (s *VolumeSet) Replicated() bool { return s.Policy.Active() && !s.BackupOnly }
 
-// Spreads reports whether the tasks of a service may use a volume of this name on several nodes. A VolumeSet would tie
-// them to one node, so the swarm's backup leaves such a volume out.
+// Spreads reports whether the tasks of a service may use a volume of this name on several nodes. An ordinary VolumeSet
+// would tie them to one node, so the swarm's backup gives each node a set that is InPlace.
 func Spreads(s *Service, volume string) bool {
 	_, mayStartEmpty := VolumeWait(s)
 	if mayStartEmpty || s.Mode().PerNode() {

@@ -11,7 +11,7 @@ type Backups struct {
 	// Store is the file that describes the off-site store, and Key the secrets.ArchiveKey, as JSON.
 	Store []byte `json:"Store"`
 	Key   []byte `json:"Key"`
-	// Volumes is set if volumes go to the store, too: see WantsBackup.
+	// Volumes is set if volumes go to the store, too: see Data.Backup.
 	Volumes bool `json:"Volumes,omitempty"`
 	// Images is set if the images that no registry has go to the store, too.
 	Images bool `json:"Images,omitempty"`

@@ -21,6 +21,7 @@ var unreleased = map[string]string{
 	"volumeset Caches":      "sched/volumeset sets it only with feature.UnnamedCopies",
 	"volumeset InPlace":     "sched/volumeset creates such sets only with feature.InPlaceBackups",
 	"volumeset Paths":       "only a set that is InPlace has any",
+	"volumeset HolderName":  "only a set that is InPlace has it",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

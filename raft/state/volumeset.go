@@ -22,7 +22,7 @@ type VolumeSet struct {
 	// Users are the services that mount the volumes, by name.
 	Users []VolumeUser `json:"Users,omitempty"`
 	// Passive are the Volumes that no task has changed, or that no service mounts for writing. They do not keep a
-	// database's WAL from being sent.
+	// database's WAL from being sent. A restore leaves a passive path that has files as it is.
 	Passive []string `json:"Passive,omitempty"`
 	// Migrating are the services whose pre_start hooks may be changing the volumes. Migration is the last to end.
 	Migrating []string  `json:"Migrating,omitempty"`
@@ -38,6 +38,8 @@ type VolumeSet struct {
 	InPlace bool `json:"InPlace,omitempty"`
 	// Paths has the path of the machine for each of the Volumes that stands for one, in a set that is InPlace.
 	Paths map[string]string `json:"Paths,omitempty"`
+	// HolderName is the name of the Holder of a set that is InPlace. It outlasts the node's removal.
+	HolderName string `json:"HolderName,omitempty"`
 	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
 	Policy CopyPolicy `json:"Policy,omitzero"`
 	// PolicyLevel is Oldest in a set that has had a policy. Only 0.6 reads it, and gives a set with less than 5 the
@@ -327,12 +329,18 @@ func (s *VolumeSet) CloneObject() Object { return s.Clone() }
 // Clone returns a copy that shares nothing with s.
 func (s *VolumeSet) Clone() *VolumeSet { return deepClone(s) }
 
-// Name names the set in a sentence about one volume: "data", or "data (with logs, wal)".
-func (s *VolumeSet) Name() string {
-	if len(s.Volumes) < 2 {
-		return strings.Join(s.Volumes, "")
+// Name names the set in a sentence about one volume: "data", or "data (with logs, wal)". It shows the paths of a
+// machine, which are private.
+func (s *VolumeSet) Name() string { return firstWithOthers(s.Members()) }
+
+// PublicName is Name with the names that stand for paths.
+func (s *VolumeSet) PublicName() string { return firstWithOthers(s.Volumes) }
+
+func firstWithOthers(names []string) string {
+	if len(names) < 2 {
+		return strings.Join(names, "")
 	}
-	return s.Volumes[0] + " (with " + strings.Join(s.Volumes[1:], ", ") + ")"
+	return names[0] + " (with " + strings.Join(names[1:], ", ") + ")"
 }
 
 // Nodes returns the nodes that have the set in their assignments, sorted.

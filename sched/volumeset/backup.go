@@ -11,7 +11,7 @@ import (
 
 // The swarm's backup sends volumes to its store, although no service has asked for copies. It must not change where
 // tasks run. So a set that exists only for it (state.VolumeSet.BackupOnly) has just the volumes that tie their tasks to
-// one node anyway, and gives up a volume as soon as that is no longer so.
+// one node anyway, and gives up a volume as soon as that is no longer so. A set in place has the others (inplace.go).
 
 // storeID returns the ID of the swarm's store, or "" if the swarm's backup includes no volumes.
 func (p *Planner) storeID() string {
@@ -40,10 +40,27 @@ func (p *Planner) owners(volume string) []*place {
 	return writers
 }
 
+// wants reports whether a volume of a service belongs in the swarm's backup. A leader of 0.6 would drop the sets of
+// services that are in no stack, unless they have asked.
+func (p *Planner) wants(s *state.Service, d state.Data) bool {
+	labels := s.Spec.Labels
+	isKnownTo06 := labels[state.LabelStack] != "" || labels[state.LabelVolumeBackup] == "true"
+	return d.Backup(labels) == state.BackupAlways && (isKnownTo06 || p.hasInPlace())
+}
+
+// wantedAt reports whether a place wants one of its volumes in the swarm's backup.
+func (p *Planner) wantedAt(at *place, volume string) bool {
+	if state.IsKeptBy(volume, at.service.Spec.Name, at.slot) {
+		return p.wants(at.service, state.Data{Kind: state.DataUnnamed})
+	}
+
+	mounted := seat{service: at.service, slot: at.slot, node: &state.Node{}}.uses()
+	return slices.ContainsFunc(mounted, func(u use) bool { return u.Volume == volume && p.wants(u.service, u.Data) })
+}
+
 // wanted reports whether one of a volume's owners wants it in the swarm's backup.
 func (p *Planner) wanted(volume string) bool {
-	return slices.ContainsFunc(p.owners(volume),
-		func(at *place) bool { return state.WantsBackup(at.service.Spec.Labels) })
+	return slices.ContainsFunc(p.owners(volume), func(at *place) bool { return p.wantedAt(at, volume) })
 }
 
 func (p *Planner) allows(n *state.Node, s *state.Service) bool {
@@ -166,9 +183,9 @@ func (p *Planner) addBackup(s *state.VolumeSet) {
 	if !s.BackupOnly && !slices.ContainsFunc(s.Volumes, fits) {
 		return
 	}
-	for _, service := range p.services(s) {
-		if state.WantsBackup(service.Spec.Labels) {
-			s.Policy = merge(s.Policy, state.BackupPolicy(service.Spec.Labels))
+	for _, at := range p.users(s) {
+		if slices.ContainsFunc(s.Volumes, func(volume string) bool { return p.wantedAt(at, volume) }) {
+			s.Policy = merge(s.Policy, state.BackupPolicy(at.service.Spec.Labels))
 		}
 	}
 	s.PolicyLevel = state.Oldest

@@ -3,93 +3,123 @@ package volumeset
 import (
 	"cmp"
 	"slices"
-	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// BackupGaps returns the volumes with data that services use and that go to no off-site store, by name.
+// reportTime is how long after the start of a task its node has certainly reported its volumes.
+const reportTime = 2 * time.Minute
+
+// BackupGaps returns all data of services that goes to no off-site store, by name and node. It reads only the view, so
+// it also tells what a backup of the state lacked.
 func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 	p.findPlaces()
+	data := p.surveyData()
+
 	for _, n := range p.View.Nodes() {
-		for _, v := range n.Volumes {
-			s := p.View.VolumeSetOf(v.Name)
-			goesOffSite := s != nil && s.Policy.OffSite != ""
-			if v.Unchanged || goesOffSite {
-				continue
+		items := data.items[n.ID]
+		tooLarge := p.selectItems(n, items).tooLarge
+
+		for _, it := range items {
+			var g state.BackupGap
+			if it.path != "" {
+				g = p.pathGap(n, it, tooLarge)
+			} else {
+				g.Cause = p.volumeGap(n, it)
 			}
-			if cause, service := p.whyNoBackup(n, v); service != nil {
-				gaps = append(gaps, state.BackupGap{Cause: cause, Name: v.Name, Service: service.Spec.Name})
+
+			if _, u := it.choice(); g.Cause != "" {
+				g.Name, g.Node = cmp.Or(it.path, it.name), n.Name()
+				g.Service, g.Target = u.service.Spec.Name, u.Target
+				gaps = append(gaps, g)
 			}
 		}
 	}
-	slices.SortStableFunc(gaps, func(a, b state.BackupGap) int { return cmp.Compare(a.Name, b.Name) })
-	return slices.CompactFunc(gaps, func(a, b state.BackupGap) bool { return a.Name == b.Name })
+
+	for _, u := range data.unreachable {
+		gaps = append(gaps, unreachableGap(u))
+	}
+
+	order := func(a, b state.BackupGap) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Service, b.Service))
+	}
+	slices.SortStableFunc(gaps, order)
+	return slices.CompactFunc(gaps, func(a, b state.BackupGap) bool { return order(a, b) == 0 })
 }
 
-// whyNoBackup returns why a node's volume is not backed up, and the service to blame. The service is nil for an unused
-// volume.
-func (p *Planner) whyNoBackup(n *state.Node, v state.Volume) (state.GapCause, *state.Service) {
-	if owners := p.owners(v.Name); len(owners) > 0 {
-		return p.whyNotNamed(n, v.Name, owners)
+// unreachableGap returns the gap for data that no node can back up.
+func unreachableGap(u use) state.BackupGap {
+	g := state.BackupGap{
+		Cause: state.GapShared, Name: cmp.Or(u.Path, u.Volume), Service: u.service.Spec.Name, Target: u.Target,
 	}
-	service := p.View.ServiceByName(v.Service)
-	if service == nil || service.PendingDelete {
-		return "", nil
+
+	if u.Kind == state.DataDropped {
+		g.Cause, g.Name = state.GapDropped, u.Target
 	}
-	for _, path := range n.Paths {
-		if path.Volume == v.Name && !path.Unused && path.KeptFor(&service.Spec) {
-			if state.Spreads(service, v.Name) {
-				return unlessOptedOut(service, whySpreads(service)), service
-			}
-			return p.whyNotCovered(service), service
-		}
+	if u.Backup(u.service.Spec.Labels) == state.BackupDeclined {
+		g.Cause = state.GapOptedOut
 	}
-	task := &state.Task{ServiceID: service.ID, ServiceName: v.Service, Slot: v.Slot, NodeID: n.ID}
-	c := service.Spec.TaskTemplate.ContainerSpec
-	namedAfterNode := slices.ContainsFunc(state.LocalVolumes(c),
-		func(name string) bool { return strings.Contains(name, ".Node.") })
-	if namedAfterNode && slices.Contains(state.TaskVolumes(task, c, service.Spec.Labels, n.Description), v.Name) {
-		return unlessOptedOut(service, state.GapPerNode), service
-	}
-	return "", nil
+
+	return g
 }
 
-func (p *Planner) whyNotNamed(n *state.Node, volume string, owners []*place) (state.GapCause, *state.Service) {
-	i := slices.IndexFunc(owners, func(at *place) bool { return state.WantsBackup(at.service.Spec.Labels) })
-	owner := owners[max(i, 0)].service
-	cause := p.whyNotCovered(owner)
-	if cause == state.GapOptedOut || slices.ContainsFunc(p.places[volume], asksAt) {
-		return cause, owner
-	}
-	spreader := p.spreader(volume, cmp.Or(p.backupHolder(volume), n))
-	if spreader == nil {
-		return cause, owner
-	}
-	return whySpreads(spreader), spreader
-}
+// pathGap returns why a path of a node is not backed up. It has no Cause if the path is.
+func (p *Planner) pathGap(n *state.Node, it *item, tooLarge []string) (g state.BackupGap) {
+	found := cmp.Or(machinePath(n, it.path), &state.MachinePath{})
+	g.Size = found.Size
 
-func whySpreads(s *state.Service) state.GapCause {
-	if _, mayStartEmpty := state.VolumeWait(s); mayStartEmpty {
-		return state.GapMayBeLost
-	}
-	return state.GapPerNode
-}
-
-// whyNotCovered returns why a volume is not backed up although nothing in its placement prevents that.
-func (p *Planner) whyNotCovered(owner *state.Service) state.GapCause {
-	switch {
+	switch choice := p.pathChoice(n, it); {
+	case goesOffSite(p.setWithPath(n, it.path)) && found.Err == "":
+	case choice == state.BackupDeclined:
+		g.Cause = state.GapOptedOut
+	case choice == state.BackupLeftOut:
+		g.Cause = state.GapMachine
 	case p.storeID() == "":
-		return unlessOptedOut(owner, state.GapStateOnly)
-	case !state.WantsBackup(owner.Spec.Labels):
-		return unlessOptedOut(owner, state.GapNoStack)
+		g.Cause = state.GapStateOnly
+	case !p.hasInPlace():
+		g.Cause = state.GapOldNodes
+	case slices.Contains(tooLarge, it.path):
+		g.Cause = state.GapTooLarge
+	default:
+		g.Cause, g.Err = state.GapNotYet, found.Err
+	}
+
+	return g
+}
+
+// volumeGap returns why a volume of a node is not backed up, or "" if it is, or has no data.
+func (p *Planner) volumeGap(n *state.Node, it *item) state.GapCause {
+	ordinary := p.View.VolumeSetOf(it.name)
+	isOtherVolume := ordinary != nil && ordinary.Holder != n.ID && p.staysInPlace(n, it)
+	if (goesOffSite(ordinary) && !isOtherVolume) || goesOffSite(p.View.VolumeSetOn(n.ID, it.name)) {
+		return ""
+	}
+
+	v := n.Volume(it.name)
+	if it.is(state.DataCache) || (v != nil && v.Unchanged) || (v == nil && !it.isWritten()) {
+		return ""
+	}
+
+	running := slices.IndexFunc(it.uses,
+		func(u use) bool { return u.task != nil && u.task.Status.State == swarm.TaskStateRunning })
+	choice, u := it.choice()
+
+	switch {
+	case v == nil && running < 0:
+		return ""
+	case choice == state.BackupDeclined:
+		return state.GapOptedOut
+	case v == nil && p.Now.Sub(it.uses[running].task.RunningAt) > reportTime:
+		return state.GapShared // nodes report only the volumes on their own disks
+	case p.storeID() == "":
+		return state.GapStateOnly
+	case !p.wants(u.service, u.Data), !p.hasInPlace() && (isOtherVolume || p.isPerNode(n, it)):
+		return state.GapOldNodes
 	}
 	return state.GapNotYet
 }
 
-func unlessOptedOut(owner *state.Service, cause state.GapCause) state.GapCause {
-	if owner.Spec.Labels[state.LabelVolumeBackup] == "false" {
-		return state.GapOptedOut
-	}
-	return cause
-}
+func goesOffSite(s *state.VolumeSet) bool { return s != nil && s.Policy.OffSite != "" }

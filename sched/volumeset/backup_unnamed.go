@@ -10,15 +10,15 @@ import (
 // (state.VolumeSet.Unnamed) then has a policy, and lasts as long as the slot uses them.
 
 // backsUpKept reports whether the swarm's backup is meant for the kept volumes of a service.
-func backsUpKept(s *state.Service) bool {
-	return state.WantsBackup(s.Spec.Labels) && !state.Spreads(s, "")
+func (p *Planner) backsUpKept(s *state.Service) bool {
+	return p.wants(s, state.Data{Kind: state.DataUnnamed}) && !state.Spreads(s, "")
 }
 
 // backUpKept gives an unnamed set the policy of the swarm's backup, or none if that is not meant for it.
 func (p *Planner) backUpKept(s *state.VolumeSet) {
 	s.Policy, s.OffSiteSecret = state.CopyPolicy{}, ""
 	for _, service := range p.services(s) {
-		if p.storeID() != "" && backsUpKept(service) {
+		if p.storeID() != "" && p.backsUpKept(service) {
 			s.Policy = state.BackupPolicy(service.Spec.Labels)
 			s.PolicyLevel = state.Oldest
 			s.OffSiteSecret = p.storeID()
@@ -52,7 +52,7 @@ func (p *Planner) adjustKept(s *state.VolumeSet) {
 		return
 	}
 	s.Last = nil // from now on, the task follows the records again
-	if len(services) == 0 || !backsUpKept(services[0]) {
+	if len(services) == 0 || !p.backsUpKept(services[0]) {
 		dissolve(s)
 		return
 	}

@@ -168,7 +168,7 @@ func (p *Planner) uses(t *state.Task, s *state.VolumeSet) bool {
 
 // Mounts reports whether a task that has a node mounts a volume of a set.
 func Mounts(v state.View, t *state.Task, s *state.VolumeSet) bool {
-	if s.MovesWith(t) || len(s.KeptOf(t)) > 0 {
+	if s.MovesWith(t) || len(s.KeptOf(t)) > 0 || s.UsedBy(t) {
 		return true
 	}
 	r := v.Revision(t.ServiceID, t.SpecVersion)

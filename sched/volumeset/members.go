@@ -175,6 +175,9 @@ func (p *Planner) users(s *state.VolumeSet) (all []*place) {
 }
 
 func (p *Planner) services(s *state.VolumeSet) (all []*state.Service) {
+	if s.InPlace {
+		return p.inPlaceServices(s)
+	}
 	if s.Unnamed {
 		if service := p.View.ServiceByName(s.Users[0].Service); service != nil && !service.PendingDelete {
 			return []*state.Service{service}
@@ -201,7 +204,7 @@ func (p *Planner) adjustVolumes(s *state.VolumeSet, taken map[string]bool) {
 	onlyForBackup := p.onlyForBackup(s)
 	p.joinVolumes(s, taken, func(name string) bool { return !onlyForBackup || p.backsUp(name, holder) })
 	p.joinKept(s, taken, func(service *state.Service, d state.Data) bool {
-		return !onlyForBackup || (backsUpKept(service) && d.Backup(service.Spec.Labels) == state.BackupAlways)
+		return !onlyForBackup || (p.backsUpKept(service) && d.Backup(service.Spec.Labels) == state.BackupAlways)
 	})
 }
 

@@ -36,6 +36,10 @@ func (notFound) Unwrap() error   { return state.ErrNotFound }
 // Move returns the change that begins to move a volume, with the others of its set. The errors are for users.
 func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	p.findPlaces()
+	if err := p.checkNoPath(volume); err != nil {
+		return state.Op{}, err
+	}
+
 	s, isNew, err := p.setToMove(volume)
 	if err != nil {
 		return state.Op{}, err
@@ -102,7 +106,8 @@ func (p *Planner) busy(s *state.VolumeSet, volume string) error {
 // FailOver returns the change that lets a set continue from a snapshot, however old, because its holder or its volumes
 // are lost. to may be nil, and snapshot "" for the newest.
 func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, offSite bool) (state.Op, error) {
-	if s := p.View.VolumeSetOf(volume); s != nil && s.Change == nil && !s.Behind() {
+	s, _ := p.View.FindVolumeSet(volume) // ForceFailOver returns the error
+	if s != nil && !s.InPlace && s.Change == nil && !s.Behind() {
 		if holder := p.View.Node(s.Holder); ready(holder) && hasAll(holder, s.Volumes) && holder.Disk.Err == "" {
 			return state.Op{}, fmt.Errorf("volume %s is in use on node %s: take it back to a snapshot with "+
 				"--in-place, restore into a new volume with --as NAME, or continue elsewhere with --force, which "+
@@ -115,7 +120,15 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, offSi
 
 // ForceFailOver is FailOver for a holder that may be ready, and have the volumes.
 func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, offSite bool) (state.Op, error) {
-	s := p.View.VolumeSetOf(volume).Clone()
+	found, err := p.View.FindVolumeSet(volume)
+	if err != nil {
+		return state.Op{}, err
+	}
+	if found != nil && found.InPlace {
+		return p.restoreLost(found, to, snapshot)
+	}
+
+	s := found.Clone()
 	if s == nil {
 		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
 			"or name a store with --outside FILE")
@@ -171,8 +184,8 @@ func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, 
 	}
 	advice := ""
 	if slices.ContainsFunc(targets, func(n *state.Node) bool { return p.lacksBind(s, n) }) {
-		advice = ". Bind mounts are in no snapshot or backup: put their files on a node, or deploy the stack again " +
-			"from its project, and then repeat this command"
+		advice = ". Restore the paths of its bind mounts first, or put their files on a node, and then repeat this " +
+			"command"
 	}
 	return state.Op{}, fmt.Errorf("no node can take volume %s: %s%s", s.Name(),
 		reasons(why, "the swarm has no other node"), advice)
@@ -233,6 +246,9 @@ func (p *Planner) Removed(volume, node string) (ops []state.Op) {
 		i := slices.Index(s.Volumes, volume)
 		wasOnlyOnHolder := node == s.Holder && !elsewhere && !s.Behind()
 		isGone := node == "" || wasOnlyOnHolder
+		if s.InPlace {
+			isGone = node == s.Holder
+		}
 		if i >= 0 && s.Change == nil && isGone {
 			s.Volumes = slices.Delete(s.Volumes, i, i+1)
 			if len(s.Volumes) == 0 {

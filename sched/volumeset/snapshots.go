@@ -152,7 +152,12 @@ func (p *Planner) request(s *state.VolumeSet, service, why string) bool {
 
 // change returns the update of a volume's set that f makes. The errors are for users.
 func (p *Planner) change(volume string, f func(*state.VolumeSet) error) (state.Op, error) {
-	s := p.View.VolumeSetOf(volume).Clone()
+	found, err := p.View.FindVolumeSet(volume)
+	if err != nil {
+		return state.Op{}, err
+	}
+
+	s := found.Clone()
 	if s == nil {
 		return state.Op{}, notFound("the swarm has no copies of a volume " + volume + ": the label " +
 			state.LabelVolumeCopies + " of its service, or x-copies, switches them on; `meshswarm volume export` " +
@@ -192,6 +197,10 @@ func (p *Planner) Drop(volume, id string) (state.Op, error) {
 // Restore returns the change that takes a set back to a snapshot, on its holder.
 func (p *Planner) Restore(volume, id string) (state.Op, error) {
 	return p.change(volume, func(s *state.VolumeSet) error {
+		if err := checkReplaceable(s); err != nil {
+			return err
+		}
+
 		holder := p.View.Node(s.Holder)
 		switch {
 		case s.Change != nil || s.Arriving:

@@ -35,6 +35,7 @@ type Planner struct {
 	places map[string][]*place // by volume
 	// leaving has, by their holder, the target of the unnamed sets that begin to move in this plan.
 	leaving map[string]string
+	last    map[string][]*state.Task // see lastTasks
 	plan    Plan
 }
 
@@ -57,6 +58,7 @@ func (p *Planner) Plan() Plan {
 	p.findPlaces()
 	p.leaving = map[string]string{}
 	taken := map[string]bool{}
+	sets, inPlace := p.splitInPlace(sets)
 	for _, old := range sets {
 		s := old.Clone()
 		ops := p.step(s, taken)
@@ -90,6 +92,7 @@ func (p *Planner) Plan() Plan {
 	p.planKept(taken)
 	p.planBackups(taken)
 	p.planUnnamed(taken)
+	p.planInPlace(inPlace)
 	return p.plan
 }
 

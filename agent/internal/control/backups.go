@@ -3,7 +3,6 @@ package control
 import (
 	"context"
 	"crypto/subtle"
-	"fmt"
 	"slices"
 	"time"
 
@@ -172,26 +171,4 @@ func compareSwarmStore(b *state.Backups, fingerprint string) (any, error) {
 		return nil, apierr.Conflict("the swarm's backups use another store, key or credentials")
 	}
 	return ownapi.SecretComparison{Same: true}, nil
-}
-
-// backupNotes returns warnings if a service wants its volumes in the swarm's backups, but they will not be backed up.
-func backupNotes(v state.View, s *state.Service) (notes []string) {
-	c, labels := v.Cluster(), s.Spec.Labels
-	if c == nil || !state.WantsBackup(labels) || labels[state.LabelVolumeOffSite] != "" {
-		return nil
-	}
-	if c.Backups.StoreID() == "" {
-		if labels[state.LabelVolumeBackup] == "true" {
-			notes = append(notes, fmt.Sprintf("service %s: its volumes are not backed up until you run `meshswarm "+
-				"backup --outside FILE --volumes`", s.Spec.Name))
-		}
-		return notes
-	}
-	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
-		if set := v.VolumeSetOf(name); set != nil && set.BackupOnly && state.Spreads(s, name) {
-			notes = append(notes, fmt.Sprintf("volume %s is no longer backed up, because service %s can have its own "+
-				"volume of that name on each node: see `meshswarm status`", name, s.Spec.Name))
-		}
-	}
-	return notes
 }

@@ -152,7 +152,8 @@ func leftovers(v state.View) (found []leftover) {
 			if alive[x.Stack] || state.IsKept(x.Name) || slices.Contains(n.External, x.Name) {
 				continue
 			}
-			if v.VolumeSetOf(x.Name) == nil && len(mounters().Of(x)) == 0 {
+			hasSet := v.VolumeSetOf(x.Name) != nil || v.VolumeSetOn(n.ID, x.Name) != nil
+			if !hasSet && len(mounters().Of(x)) == 0 {
 				found = append(found, leftover{n.ID, x.Name, x.Stack, x.ID})
 			}
 		}

@@ -258,6 +258,12 @@ func awaitReport(ctx context.Context, store *state.Store, node, name string) {
 }
 
 func (r request) removeSwarmVolume() (any, error) {
+	if s, err := r.setToGiveUp(); err != nil {
+		return nil, err
+	} else if s != nil {
+		return nil, r.giveUpSet(s)
+	}
+
 	var names []string
 	if name := r.FormValue("node"); name != "" {
 		names = []string{name}

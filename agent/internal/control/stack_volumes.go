@@ -63,7 +63,7 @@ func (s stackVolumes) list(v state.View) []ownapi.StackVolume {
 			continue
 		}
 		x.Stays = cmp.Or(x.Stays, s.whyNeeded(v, mounters, *x))
-		if set := v.VolumeSetOf(x.Name); set != nil && x.Stays == "" {
+		if set := cmp.Or(v.VolumeSetOn(x.NodeID, x.Name), v.VolumeSetOf(x.Name)); set != nil && x.Stays == "" {
 			x.Moving = set.Change != nil || set.Arriving
 			x.Copies = keepersOf(v, set, x.NodeID)
 		}

@@ -88,7 +88,7 @@ func keepsLess(now, was string) bool {
 
 // volumeNotes returns the warnings about the volumes of one spec, given the nodes that have them now.
 func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
-	notes := append(copyNotes(v, s), backupNotes(v, s)...)
+	notes := copyNotes(v, s)
 	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
 		if set := v.VolumeSetOf(name); set != nil && !set.BackupOnly {
 			if !state.RunsOnce(s) && !state.SharesVolumes(&s.Spec) {

@@ -24,10 +24,19 @@ import (
 )
 
 func (r request) inspectVolumeSet() (any, error) {
-	if s := r.view.VolumeSetOf(r.object); s != nil {
-		return s, nil
+	if s, err := findVolumeSet(r.view, r.object); s != nil || err != nil {
+		return s, err
 	}
 	return nil, apierr.NotFound("volume %s has no copies, and is not moving", r.object)
+}
+
+// findVolumeSet returns a copy of the set that VOLUME or VOLUME@NODE stands for, or nil.
+func findVolumeSet(v state.View, ref string) (*state.VolumeSet, error) {
+	s, err := v.FindVolumeSet(ref)
+	if err != nil {
+		return nil, apierr.Conflict("%w", err)
+	}
+	return s.Clone(), nil
 }
 
 func (r request) moveVolume() (any, error) {
@@ -114,19 +123,23 @@ func (r request) changeHolder(node string, begin func(*volumeset.Planner, *state
 				return nil, err
 			}
 		}
-		if op, err = begin(sched.VolumePlanner(v, r.Now()), to); errors.Is(err, state.ErrNotFound) {
+		planner := sched.VolumePlanner(v, r.Now())
+		if op, err = begin(planner, to); errors.Is(err, state.ErrNotFound) {
 			return nil, apierr.NotFound("%w", err)
 		} else if err != nil {
 			return nil, apierr.Conflict("%w", err)
 		}
-		return []state.Op{op}, nil
+		return planner.TakeOver(op), nil
 	})
 	return op.Object, err
 }
 
 func (r request) cancelMove() (any, error) {
 	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		s := v.VolumeSetOf(r.object).Clone()
+		s, err := findVolumeSet(v, r.object)
+		if err != nil {
+			return nil, err
+		}
 		if s == nil || s.Change == nil {
 			return nil, apierr.Conflict("volume %s is not moving", r.object)
 		}
@@ -147,7 +160,10 @@ func (r request) spareSnapshot() (any, error) {
 		return nil, apierr.Invalid("%.20q is not the ID of a snapshot", id)
 	}
 	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		s := v.VolumeSetOf(r.object).Clone()
+		s, err := findVolumeSet(v, r.object)
+		if err != nil {
+			return nil, err
+		}
 		if s == nil {
 			return nil, apierr.NotFound("volume %s has no copies", r.object)
 		}
@@ -174,7 +190,11 @@ func (r request) afterFinalSnapshot(name string) state.View {
 // awaitsFinalSnapshot reports whether no service uses a volume, and its holder is still to take or send the final
 // snapshot.
 func awaitsFinalSnapshot(v state.View, volume string) bool {
-	s := v.VolumeSetOf(volume)
+	return slices.ContainsFunc(append(v.InPlaceSets(volume), v.VolumeSetOf(volume)),
+		func(s *state.VolumeSet) bool { return lacksFinalSnapshot(v, s) })
+}
+
+func lacksFinalSnapshot(v state.View, s *state.VolumeSet) bool {
 	if s == nil || len(s.Users) > 0 || !s.Policy.Active() {
 		return false
 	}
@@ -198,7 +218,7 @@ func (r request) giveUpVolume(name string, force bool) error {
 // deletesSnapshots reports whether removing a volume from a node would empty its volume set, and so delete the
 // snapshots that nodes have of it.
 func (r request) deletesSnapshots(node, name string) bool {
-	s := r.view.VolumeSetOf(name)
+	s := cmp.Or(r.view.VolumeSetOn(node, name), r.view.VolumeSetOf(name))
 	if s != nil && s.BackupOnly && s.Copy(state.OffSite).Snapshot != "" {
 		return false // nobody has asked for those on the node, and the off-site store keeps its own
 	}
@@ -223,7 +243,11 @@ func (r request) leaveSets(node, name string) error {
 // adoptVolume lets a volume that a user has created, or named again, take the place of one that its set has lost.
 func (r request) adoptVolume(n *state.Node, name string) error {
 	return r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		return sched.VolumePlanner(v, r.Now()).Adopt(name, n), nil
+		planner := sched.VolumePlanner(v, r.Now())
+		if v.VolumeSetOf(name) == nil {
+			return planner.AdoptInPlace(name, n), nil
+		}
+		return planner.Adopt(name, n), nil
 	})
 }
 
@@ -231,7 +255,9 @@ func (r request) adoptVolume(n *state.Node, name string) error {
 // a replaced holder) on that node. It does not rely on the node's report, which lacks a volume that has just arrived.
 func setVolumes(v state.View, node string) (names []string) {
 	for _, s := range v.VolumeSets() {
-		names = append(names, s.Volumes...)
+		if !s.InPlace || slices.Contains(s.Nodes(), node) {
+			names = append(names, s.Volumes...)
+		}
 		for _, f := range s.Forks {
 			if f.Node == node {
 				names = append(names, f.Volume)
@@ -242,7 +268,7 @@ func setVolumes(v state.View, node string) (names []string) {
 }
 
 // withSets fills in Set for each volume that is on its set's holder. With missing, it also adds the volumes that exist
-// only as snapshots.
+// only as snapshots. A path of a machine is no volume, and is never listed.
 func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.SwarmVolume {
 	for _, s := range v.VolumeSets() {
 		for _, name := range s.Volumes {
@@ -250,8 +276,11 @@ func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.Sw
 				func(x ownapi.SwarmVolume) bool { return x.Name == name && x.NodeID == s.Holder })
 			if i >= 0 {
 				list[i].Set = s
-			} else if missing {
+			} else if missing && len(s.Paths) == 0 {
 				x := ownapi.SwarmVolume{NodeID: s.Holder, Node: "none", Away: true, Set: s}
+				if s.InPlace {
+					x.Node = s.HolderName
+				}
 				x.Volume = volume.Volume{Name: name, Driver: "local", Scope: "local"}
 				list = append(list, x)
 			}

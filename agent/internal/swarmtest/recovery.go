@@ -105,44 +105,31 @@ func (s *Swarm) RestoreVolumes() (failed error) {
 	s.Helper()
 	s.Notef("the user restores all volumes")
 
-	var named, unnamed []*state.VolumeSet
-	view := s.View()
-	for _, set := range view.VolumeSets() {
-		holder := view.Node(set.Holder)
-		isLost := holder == nil || holder.Status.State == swarm.NodeStateDown
-
-		switch {
-		case !isLost || len(set.Volumes) == 0 || len(set.Places()) == 0 || len(set.Users) == 0:
-		case set.Unnamed:
-			unnamed = append(unnamed, set)
-		default:
-			named = append(named, set)
-		}
+	nodes, err := s.Leader().Docker().NodeList(s.Context(), swarm.NodeListOptions{})
+	if err != nil {
+		return err
 	}
 
-	for _, set := range append(named, unnamed...) {
-		failed = errors.Join(failed, s.restoreSet(set))
+	lost, _ := ownapi.LostSets(s.View().VolumeSets(), nodes)
+	for _, set := range lost {
+		failed = errors.Join(failed, s.restoreSet(set, nodes))
 	}
 	return failed
 }
 
-// restoreSet restores a set beside the other volumes of its tasks, and waits for that.
-func (s *Swarm) restoreSet(lost *state.VolumeSet) error {
+// restoreSet restores a set that a service uses, and waits for that.
+func (s *Swarm) restoreSet(lost *state.VolumeSet, nodes []swarm.Node) error {
 	s.Helper()
 	view := s.View()
-	var request ownapi.Failover
-	for _, other := range view.VolumeSets() {
-		isSibling := slices.ContainsFunc(other.Users, func(u state.VolumeUser) bool {
-			return slices.ContainsFunc(lost.Users,
-				func(own state.VolumeUser) bool { return own.Service == u.Service && own.Slot == u.Slot })
-		})
-		if isSibling && view.Node(other.Holder).Answers() {
-			request.Node = other.Holder
-		}
+
+	set := view.VolumeSet(lost.ID)
+	if set == nil || len(set.Users) == 0 {
+		return nil
 	}
 
-	if set := view.VolumeSet(lost.ID); set != nil && set.Change == nil && set.Holder == lost.Holder {
-		if _, err := s.Leader().API().FailOver(s.Context(), lost.Volumes[0], request); err != nil {
+	if set.Change == nil && set.Holder == lost.Holder {
+		request := ownapi.Failover{Node: ownapi.NodeFor(set, "", view.VolumeSets(), nodes)}
+		if _, err := s.Leader().API().FailOver(s.Context(), ownapi.ExactRef(set), request); err != nil {
 			return err
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -288,7 +289,8 @@ func (plan *stackPlan) noteSnapshots(ctx context.Context) {
 	inStack := func(service string) bool { return plan.have.services[service].ID != "" }
 	for _, s := range list.Snapshots { // the newest first
 		precedesLaterChange := s.Why().Code == reason.BeforeChange && s.Time.After(later[0].CreatedAt)
-		if precedesLaterChange && len(s.Volumes) > 0 && slices.ContainsFunc(s.Services, inStack) {
+		isOfVolumes := len(s.Volumes) > 0 && s.Volumes[0].Labels[snapshot.LabelPath] == "" // a path is never replaced
+		if precedesLaterChange && isOfVolumes && slices.ContainsFunc(s.Services, inStack) {
 			first[s.Volumes[0].Name] = s
 		}
 	}

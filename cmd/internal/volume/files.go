@@ -22,29 +22,32 @@ const fileTable = "table {{.Type}}\t{{.Mode}}\t{{.Owner}}\t{{.Size}}\t{{.Modifie
 func filesCommand(p *command.Program) *cli.Command {
 	choice := snapshotChoice{asTaken: true}
 	var list command.ListFlags
+	var on string
 	return &cli.Command{
 		Name: "files", Usage: "Show the files in a snapshot of a volume", ArgsUsage: "VOLUME [PATH]",
-		Description: "Without --snapshot it shows the newest. PATH is a file or directory, from the volume's root.",
+		Description: "Without --snapshot it shows the newest. PATH is a file or directory, from the volume's root.\n" +
+			refUsage,
 		Flags: []cli.Flag{
 			choice.dataDirFlag(),
 			flags.String(&list.Format, "format", command.FormatUsage),
+			flags.String(&on, "node", "Node whose volume it is, if several have their own"),
 			choice.offSiteFlag(),
 			flags.Bool(&list.Quiet, "quiet,q", "Print only the paths"),
 			choice.idFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			name := c.Args().First()
-			top, err := pathIn(name, cmp.Or(c.Args().Get(1), "."))
-			if err := cmp.Or(command.MinArgs(c, 1), command.MaxArgs(c, 2), notEmpty(c), err); err != nil {
+			r, badRef := parseRef(c.Args().First(), on)
+			top, badPath := pathIn(r.volume, cmp.Or(c.Args().Get(1), "."))
+			if err := cmp.Or(command.MinArgs(c, 1), command.MaxArgs(c, 2), notEmpty(c), badRef, badPath); err != nil {
 				return err
 			}
 			ctx := patient(c.Context, p)
-			from, err := choice.choose(ctx, p, name)
+			from, err := choice.choose(ctx, p, r.String())
 			if err != nil {
-				return err
+				return r.explain(explainNested(ctx, p, choice, r, err))
 			}
 			var files []snapshot.Entry
-			if err := from.send(ctx, p, true, name, snapshot.Lister(func(e *snapshot.Entry) {
+			if err := from.send(ctx, p, true, r.volume, snapshot.Lister(func(e *snapshot.Entry) {
 				if snapshot.Within(e.Path, top) {
 					files = append(files, *e)
 				}
@@ -52,7 +55,7 @@ func filesCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			if len(files) == 0 {
-				return fmt.Errorf("%q is not in %s: %s", c.Args().Get(1), from, rootHint(name))
+				return fmt.Errorf("%q is not in %s: %s", c.Args().Get(1), from, rootHint(c.Args().First()))
 			}
 			if list.Quiet && (list.Format == "" || list.Format == formatter.TableFormatKey) {
 				list.Format = "{{.Path}}"

@@ -49,19 +49,23 @@ func moveCommand(p *command.Program) *cli.Command {
 			if err := command.MaxArgs(c, 1); err != nil {
 				return err
 			}
-			name := c.Args().First()
+			r, err := parseRef(c.Args().First(), "")
+			if err != nil {
+				return err
+			}
+			name := r.String()
 			if cancel == (to != "") {
 				return errors.New("give either --to NODE or --cancel")
 			}
 			if cancel {
-				return ownapi.New(node).CancelMove(c.Context, name)
+				return r.explain(ownapi.New(node).CancelMove(c.Context, name))
 			}
 			set, err := ownapi.New(node).MoveVolume(c.Context, name, to)
 			if err != nil {
 				set, err = underWay(c.Context, node, name, state.HolderChange{Kind: state.ChangeMove, To: to}, err)
 			}
 			if err != nil || detach {
-				return err
+				return r.explain(err)
 			}
 			if len(set.Volumes) > 0 && !slices.Contains(set.Volumes, name) { // an unnamed volume follows these
 				name = set.Volumes[0]
@@ -103,6 +107,10 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 			return true, fmt.Errorf("the %s has ended, and another has begun: see `meshswarm volume ls`", change.Name())
 		case last.Err != "" && last.Kind == state.ChangeRestore && last.Phase == state.PhaseFinishing:
 			return true, fmt.Errorf("the restore of %s has failed: %s", volumes, last.Err)
+		case last.Err != "" && len(set.Paths) > 0:
+			return true, fmt.Errorf("the restore of %s has failed, and has changed nothing: %s\nIf a path is in the way, "+
+				"move it away and repeat the command, or name another directory: `meshswarm volume restore %s "+
+				"--outside FILE --as /DIR`", volumes, last.Err, set.Ref())
 		case last.Err != "":
 			return true, fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Name(), volumes,
 				last.Err)

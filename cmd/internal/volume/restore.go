@@ -39,9 +39,11 @@ func restoreCommand(p *command.Program) *cli.Command {
 		Name: "restore", Usage: "Restore a volume from a snapshot", ArgsUsage: "VOLUME",
 		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. With --in-place, the " +
 			"volume and the\nothers of its service go back to the snapshot; their present files are saved first. " +
-			"Without either, a lost\nvolume comes back with the others of its service, and the service continues.",
+			"Without either, a lost\nvolume comes back with the others of its service, and the service continues.\n" +
+			refUsage + "\nA path is restored only where it is missing or empty: otherwise name another directory " +
+			"with --as /DIR.",
 		Flags: []cli.Flag{
-			flags.String(&o.as, "as", "Name of a new volume for the snapshot"),
+			flags.String(&o.as, "as", "Name of a new volume for the snapshot, or a new directory on the node"),
 			o.choice.dataDirFlag(),
 			flags.Bool(&o.force, "force", "Restore on another node even if the volume's node is ready"),
 			flags.Bool(&o.inPlace, "in-place", "Stop the volume's tasks, and restore it to the snapshot"),
@@ -55,8 +57,20 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if err := notEmpty(c); err != nil {
 				return err
 			}
-			name := c.Args().First()
-			err := o.restore(c.Context, p, node, name)
+
+			r, err := parseRef(c.Args().First(), "")
+			if err != nil {
+				return err
+			}
+			if r.path != "" && o.inPlace {
+				return errPathInPlace
+			}
+
+			name := o.resolve(c.Context, node, r)
+			err = o.restore(c.Context, p, node, name)
+			if r.path != "" {
+				return r.explain(explainNested(c.Context, p, o.choice, r, err))
+			}
 			if o.choice.file == "" && o.choice.dataDir == "" {
 				return explainUnknown(c.Context, node, name, err)
 			}
@@ -74,7 +88,7 @@ func explainUnknown(ctx context.Context, node *client.Client, name string, refus
 	if _, err := ownapi.New(node).VolumeSet(ctx, name); ownapi.StatusOf(err) != http.StatusNotFound {
 		return refusal
 	}
-	found, warnings, err := named(ctx, node, name)
+	found, warnings, err := named(ctx, node, volumeOf(name))
 	if err != nil || len(found) > 0 {
 		return refusal
 	}
@@ -99,7 +113,7 @@ func (o *restoreOptions) restore(ctx context.Context, p *command.Program, node *
 		return restoreInPlace(ctx, p, node, name, c)
 	case o.force && (o.as != "" || c.dataDir != ""):
 		return errors.New("--force replaces the volume's node: it cannot be combined with --as or --data-dir")
-	case o.as == "" && !needsCatalog:
+	case o.as == "" && !needsCatalog && !isOnLiveNode(ctx, node, name):
 		f := ownapi.Failover{Node: o.on, Snapshot: c.explicitID(), Force: o.force}
 		return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
 	}
@@ -116,11 +130,24 @@ func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, no
 	from.warnIfEarly(p)
 	swarm := ownapi.New(node)
 	set, err := swarm.VolumeSet(ctx, name)
+	if set.InPlace || ownapi.StatusOf(err) == http.StatusConflict { // the snapshot says which node's it is
+		name = from.volume + "@" + from.Set
+		set, err = swarm.VolumeSet(ctx, name)
+	}
 	if err != nil && ownapi.StatusOf(err) != http.StatusNotFound {
 		return suggestDataDir(ctx, node, err)
 	}
 	known := err == nil
 	ours := known && set.ID == from.Set
+
+	isToItsPath := o.as == "" && from.member().Labels[snapshot.LabelPath] != ""
+	if isPath(o.as) || (isToItsPath && (!ours || isOnLiveNode(ctx, node, name))) {
+		if !ours {
+			return o.intoDirectory(ctx, p, node, from, nil)
+		}
+		return o.intoDirectory(ctx, p, node, from, &set)
+	}
+
 	if o.as == "" && known {
 		if !ours {
 			return fmt.Errorf("this swarm's %s is not the volume that the snapshot was taken from: restore with "+
@@ -139,12 +166,13 @@ func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, no
 		}
 		return failOver(ctx, p, node, name, f)
 	}
-	as := cmp.Or(o.as, name)
-	old := from.Volumes[slices.IndexFunc(from.Volumes, func(v snapshot.Volume) bool { return v.Name == name })]
+	as := cmp.Or(o.as, from.volume)
 	labels := map[string]string{}
-	maps.Copy(labels, old.Labels)
-	if as != name { // it is the user's, and outlives the stack
-		labels[stackvolume.LabelRestoredFrom] = name
+	if old := from.member(); old.Labels[snapshot.LabelPath] == "" {
+		maps.Copy(labels, old.Labels)
+	}
+	if as != from.volume { // it is the user's, and outlives the stack
+		labels[stackvolume.LabelRestoredFrom] = from.volume
 	}
 	return importVolume(ctx, p, node, as, o.on, func(on string) (ownapi.Imported, error) {
 		if ours {
@@ -183,14 +211,15 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 	if err := follow(ctx, p, node, name, set); err != nil {
 		return err
 	}
-	list, _ := ownapi.New(node).Snapshots(ctx, name) // `volume snapshots` shows it, too
+	list, _ := ownapi.New(node).Snapshots(ctx, volumeOf(name)) // `volume snapshots` shows it, too
 	isRestored := func(s ownapi.Snapshot) bool { return s.ID == c.id }
 	if i := slices.IndexFunc(list.Snapshots, isRestored); i >= 0 && until.IsZero() { // follow has printed until
 		printDataTime(p, list.Snapshots[i].Time)
 	}
 	saved := func(s ownapi.Snapshot) bool {
 		why := s.Why()
-		return why.Code == reason.BeforeRestore && s.Epoch == set.Epoch && strings.HasSuffix(why.ID, c.id)
+		isOfThisRestore := s.Set == set.ID && s.Epoch == set.Epoch && strings.HasSuffix(why.ID, c.id)
+		return why.Code == reason.BeforeRestore && isOfThisRestore
 	}
 	if i := slices.IndexFunc(list.Snapshots, saved); i >= 0 {
 		fmt.Fprintf(p.Out, "To undo that: meshswarm volume restore %s --in-place --snapshot %s\n", name,
@@ -246,7 +275,7 @@ func exportSnapshot(
 ) (err error) {
 	paths := make([]string, len(only))
 	for i, given := range only {
-		if paths[i], err = pathIn(name, given); err != nil {
+		if paths[i], err = pathIn(volumeOf(name), given); err != nil {
 			return err
 		}
 	}
@@ -259,7 +288,7 @@ func exportSnapshot(
 	return writeArchive(p, to, func(w io.Writer) error {
 		tar := snapshot.NewTarWriter(w, "")
 		defer tar.Close()
-		send := func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, name, sink) }
+		send := func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, from.volume, sink) }
 		if len(paths) == 0 {
 			return send(tar)
 		}

@@ -1,44 +1,42 @@
 package volume
 
 import (
+	"maps"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-func TestLostSets(t *testing.T) {
-	var nodes []swarm.Node
-	for _, is := range []swarm.NodeState{swarm.NodeStateReady, swarm.NodeStateDown, swarm.NodeStateUnknown} {
-		nodes = append(nodes, swarm.Node{ID: string(is), Status: swarm.NodeStatus{State: is}})
+func TestWithoutSnapshots(t *testing.T) {
+	nodes := []swarm.Node{{ID: "up", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}}
+	backedUp := state.CopyPolicy{OffSite: state.SwarmStore}
+	directory := func(service, at string) state.NodePath {
+		return state.NodePath{DataPath: state.DataPath{Kind: state.PathDirectory, Path: at, Service: service}}
 	}
-	set := func(name, holder, service string) *state.VolumeSet {
-		return &state.VolumeSet{
-			Volumes: []string{name}, Holder: holder, Users: []state.VolumeUser{{Service: service, Slot: 1}},
-			Policy: state.CopyPolicy{OffSite: state.SwarmStore}, Unnamed: name == "kept",
-		}
+
+	stats := ownapi.Stats{
+		VolumeSets: []*state.VolumeSet{
+			{Volumes: []string{"saved"}, Policy: backedUp},
+			{Volumes: []string{"app"}, Paths: map[string]string{"app": "/srv/app"}, Policy: backedUp},
+		},
+		Volumes: []state.ServiceVolume{
+			{Name: "saved", Service: "a", Nodes: []string{"down"}, Waits: true},
+			{Name: "lost", Service: "b", Nodes: []string{"down"}, Waits: true},
+			{Name: "cache", Service: "c", Nodes: []string{"down"}},
+			{Name: "fine", Service: "d", Nodes: []string{"up"}, Waits: true},
+		},
+		Paths:       []state.NodePath{directory("e", "/srv/app/data"), directory("f", "/srv/other")},
+		LostVolumes: []state.LostVolume{{Volume: state.Volume{Name: "removed", Service: "g"}}},
 	}
-	moving := set("moving", "down", "other")
-	moving.Policy = state.CopyPolicy{}
-	sets := []*state.VolumeSet{set("kept", "down", "app"), set("fine", "ready", "app"), set("a", "down", "db"),
-		set("b", "removed", "db"), set("silent", "unknown", "other"), moving}
-	names := func(sets []*state.VolumeSet) string {
-		var all []string
-		for _, s := range sets {
-			all = append(all, s.Name())
-		}
-		return strings.Join(all, " ")
-	}
-	if lost, unsure := lostSets(sets, nodes); names(lost) != "a b kept" || names(unsure) != "silent" {
-		t.Errorf("lost: %s; unsure: %s", names(lost), names(unsure))
-	}
-	kept := siblingsNode(sets[0], sets, nodes)
-	a := siblingsNode(sets[2], sets, nodes)
-	if kept != "ready" || a != "" {
-		t.Errorf("the sets go to %q and %q", kept, a)
+
+	want := map[string]string{"b": "lost", "f": "/srv/other", "g": "removed"}
+	if got := withoutSnapshots(stats, nodes); !maps.Equal(got, want) {
+		t.Errorf("the services lack %v, want %v", got, want)
 	}
 }
 

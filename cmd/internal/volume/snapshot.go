@@ -24,22 +24,26 @@ import (
 const placePatience = 10 * time.Second
 
 func snapshotCommand(p *command.Program) *cli.Command {
-	var remove string
+	var remove, on string
 	return &cli.Command{
 		Name: "snapshot", Usage: "Take a snapshot of a volume now, and keep it", ArgsUsage: "VOLUME",
 		Description: "The volume must be replicated or backed up. The command prints the snapshot's ID, and waits " +
 			"until all keepers and\nthe off-site store have it. The snapshot is exempt from retention, and stays " +
-			"until you remove it.",
-		Flags: []cli.Flag{flags.String(&remove, "remove", "Remove the snapshot with this ID from all places "+
-			"instead")},
+			"until you remove it.\n" + refUsage,
+		Flags: []cli.Flag{
+			flags.String(&on, "node", "Node whose volume it is, if several have their own"),
+			flags.String(&remove, "remove", "Remove the snapshot with this ID from all places instead"),
+		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			if err := notEmpty(c); err != nil {
 				return err
 			}
-			if remove != "" {
-				return removeSnapshot(c.Context, p, node, c.Args().First(), remove)
-			}
-			return takeSnapshot(c.Context, p, node, c.Args().First())
+			return withRef(c.Args().First(), on, func(name string) error {
+				if remove != "" {
+					return removeSnapshot(c.Context, p, node, name, remove)
+				}
+				return takeSnapshot(c.Context, p, node, name)
+			})
 		}),
 	}
 }
@@ -100,6 +104,10 @@ func watchSet(
 	ctx context.Context, node *client.Client, name, what string, set state.VolumeSet,
 	look func(*state.VolumeSet) (done bool, _ error),
 ) error {
+	if set.InPlace {
+		name = ownapi.ExactRef(&set)
+	}
+
 	for answered := time.Now(); ; {
 		if done, err := look(&set); done {
 			return err
@@ -119,7 +127,7 @@ func watchSet(
 // removeSnapshot removes a snapshot of the nodes, or one that only the off-site store may have.
 func removeSnapshot(ctx context.Context, p *command.Program, node *client.Client, name, id string) error {
 	swarm := ownapi.New(node)
-	list, err := swarm.Snapshots(ctx, name)
+	list, err := swarm.Snapshots(ctx, volumeOf(name))
 	if err != nil {
 		return err
 	}
@@ -130,10 +138,18 @@ func removeSnapshot(ctx context.Context, p *command.Program, node *client.Client
 		}
 		fmt.Fprintf(p.Err, "note: no node has snapshot %s; it is deleted from the off-site store if it is there\n", id)
 	}
+	isNewest := false
+	if i >= 0 {
+		ofSet := list.Snapshots[i].Set
+		isNewest = i == slices.IndexFunc(list.Snapshots, func(s ownapi.Snapshot) bool { return s.Set == ofSet })
+		if set, err := swarm.VolumeSet(ctx, volumeOf(name)+"@"+ofSet); err == nil && set.InPlace {
+			name = ownapi.ExactRef(&set)
+		}
+	}
 	if err := swarm.RemoveSnapshot(ctx, name, id); err != nil {
 		return err
 	}
-	if i == 0 {
+	if isNewest {
 		fmt.Fprintln(p.Err, "note: it is the newest snapshot, so it stays until there is a newer one")
 	}
 	fmt.Fprintln(p.Out, id)

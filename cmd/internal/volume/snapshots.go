@@ -80,9 +80,26 @@ type catalog struct {
 	spans map[string][]snapshot.Span
 }
 
-// list returns the snapshots that contain a volume, or all snapshots if volume is "". With --outside or --data-dir it
-// needs no node.
-func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume string) (*catalog, error) {
+// list returns the snapshots that contain VOLUME[@NODE], or all snapshots if VOLUME is "". With --outside or --data-dir
+// it needs no node.
+func (c *snapshotChoice) list(ctx context.Context, p *command.Program, name string) (*catalog, error) {
+	volume, node := state.SplitVolumeRef(name)
+	all, err := c.listVolume(ctx, p, volume)
+	if err != nil || node == "" || len(all.snapshots) == 0 {
+		return all, err
+	}
+
+	holders := holdersOf(all.snapshots)
+	all.snapshots = ofNode(all.snapshots, node)
+	if len(all.snapshots) == 0 {
+		return nil, fmt.Errorf("none of the snapshots is from node %s: name one of %s", node,
+			strings.Join(holders, ", "))
+	}
+	return all, nil
+}
+
+// listVolume is list for all nodes.
+func (c *snapshotChoice) listVolume(ctx context.Context, p *command.Program, volume string) (*catalog, error) {
 	replays, until, err := c.replays()
 	if err != nil {
 		return nil, err
@@ -227,6 +244,10 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 				return nil, err
 			}
 		}
+	} else if holders := holdersOf(all.snapshots); len(holders) > 1 {
+		return nil, fmt.Errorf("there are snapshots of several volumes with the name %s, from the nodes %s: name one "+
+			"as in %[1]s@%[3]s, or choose one with --snapshot ID%s", volumeOf(volume), strings.Join(holders, ", "),
+			holders[0], all.choices())
 	} else if hasSeveralSets {
 		return nil, fmt.Errorf("there are snapshots of several volumes with the name %s, from other swarms or from "+
 			"before a removal: choose one with --snapshot ID%s", volume, all.choices())
@@ -236,7 +257,7 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 		return nil, all.suggestOffSite(ctx, volume, err)
 	}
 	best, upTo := furthest(best)
-	return &chosen{Snapshot: best, catalog: all, volume: volume, upTo: upTo}, nil
+	return &chosen{Snapshot: best, catalog: all, volume: volumeOf(volume), upTo: upTo}, nil
 }
 
 // warnIfEarly prints a warning if the chosen state is well before --time.
@@ -281,17 +302,23 @@ func (s *chosen) read(ctx context.Context, node, as string, sink snapshot.Sink) 
 func snapshotsCommand(p *command.Program) *cli.Command {
 	var choice snapshotChoice
 	var list command.ListFlags
+	var on string
 	return &cli.Command{
 		Name: "snapshots", Usage: "Show the snapshots of all volumes, or of one", ArgsUsage: "[VOLUME]",
 		Description: "It shows those on the nodes, or those in a directory or bucket. --outside and --data-dir need " +
-			"no swarm.",
+			"no swarm.\n" + refUsage,
 		Flags: []cli.Flag{choice.dataDirFlag(), flags.String(&list.Format, "format", command.FormatUsage),
+			flags.String(&on, "node", "Show only the snapshots of this node's volumes"),
 			choice.offSiteFlag(), flags.Bool(&list.Quiet, "quiet,q", "Print only the IDs")},
 		Action: func(c *cli.Context) error {
 			if err := cmp.Or(command.MaxArgs(c, 1), notEmpty(c)); err != nil {
 				return err
 			}
-			all, err := choice.list(c.Context, p, c.Args().First())
+			var all *catalog
+			err := choice.withSnapshots(c.Context, p, c.Args().First(), on, func(name string) (err error) {
+				all, err = choice.list(c.Context, p, name)
+				return err
+			})
 			if err != nil {
 				return err
 			}
@@ -315,6 +342,9 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 			}
 			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Reason != "" }) {
 				table += "\t{{.Reason}}"
+			}
+			if all.store != nil && len(holdersOf(all.snapshots)) > 1 { // WHERE does not tell them apart
+				table += "\t{{.Holder}}"
 			}
 			err = output.Table(list.Formatter(p, table, ""), header, all.snapshots,
 				func(s ownapi.Snapshot) formatter.SubContext {
@@ -378,7 +408,7 @@ func (r *snapshotRow) Span() string {
 func (r *snapshotRow) Volumes() string {
 	var names []string
 	for _, v := range r.s.Volumes {
-		names = append(names, v.Name)
+		names = append(names, memberName(v))
 	}
 	return strings.Join(names, ",")
 }

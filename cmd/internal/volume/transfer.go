@@ -42,8 +42,8 @@ func exportCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive is crash-consistent: running tasks are paused for a moment. If that takes longer " +
-			"than --pause, their files are read while they change, with a warning. With --snapshot, --time, " +
-			"--outside or --data-dir it exports a snapshot instead; the last two need no swarm.",
+			"than --pause, the export fails; --pause 0 reads the files while they change. With --snapshot, --time, " +
+			"--outside or --data-dir it exports a snapshot instead; the last two need no swarm.\n" + refUsage,
 		Flags: []cli.Flag{
 			choice.dataDirFlag(),
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
@@ -61,13 +61,25 @@ func exportCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			if choice != (snapshotChoice{}) {
-				if on != "" || c.IsSet("pause") {
-					return errors.New("--node and --pause are for the volume itself, not for a snapshot")
+				if c.IsSet("pause") {
+					return errors.New("--pause is for the volume itself, not for a snapshot")
 				}
-				return exportSnapshot(c.Context, p, choice, name, paths.GetSlice(), to, quiet)
+				return choice.withSnapshots(c.Context, p, name, on, func(name string) error {
+					return exportSnapshot(c.Context, p, choice, name, paths.GetSlice(), to, quiet)
+				})
 			} else if paths.Len() > 0 {
 				return errors.New("--path is for a snapshot: add --snapshot newest")
 			}
+
+			r, err := parseRef(name, on)
+			if err != nil {
+				return err
+			}
+			if r.path != "" {
+				return errors.New("a path of a machine is exported from a snapshot: add --snapshot newest")
+			}
+
+			name, on = r.volume, r.node
 			if on == "" {
 				has, err := soleNode(c.Context, node, name, "--node")
 				if err != nil {
@@ -76,7 +88,7 @@ func exportCommand(p *command.Program) *cli.Command {
 				on = has
 			}
 			var warning string
-			err := writeArchive(p, to, func(w io.Writer) error {
+			err = writeArchive(p, to, func(w io.Writer) error {
 				m, stop := showProgress(c.Context, p, quiet, name)
 				defer stop()
 				archive, err := ownapi.New(node).ExportVolume(c.Context, on, name, pause)
@@ -84,6 +96,11 @@ func exportCommand(p *command.Program) *cli.Command {
 					return err
 				}
 				defer archive.Close()
+				if archive.Warning != "" && pause > 0 {
+					return fmt.Errorf("the archive would not be crash-consistent, so a database in it may be damaged: "+
+						"%s. Allow a longer --pause, or stop the stack first; --pause 0 reads the files while they "+
+						"change", archive.Warning)
+				}
 				warning = archive.Warning
 				m.size.Store(archive.Size)
 				_, err = io.Copy(w, io.TeeReader(archive, m))
@@ -132,8 +149,9 @@ func nodesOf(volumes []ownapi.SwarmVolume) string {
 // soleNode returns the ID of the one node that has a volume. flag is the option with which the user picks a node.
 func soleNode(ctx context.Context, node *client.Client, name, flag string) (string, error) {
 	found, warnings, err := named(ctx, node, name)
-	if i := slices.IndexFunc(found, func(v ownapi.SwarmVolume) bool { return v.Set != nil }); i >= 0 {
-		found = found[i : i+1] // the holder
+	isOnHolder := func(v ownapi.SwarmVolume) bool { return v.Set != nil && !v.Set.InPlace }
+	if i := slices.IndexFunc(found, isOnHolder); i >= 0 {
+		found = found[i : i+1]
 	}
 	switch {
 	case err != nil:

@@ -270,14 +270,18 @@ func removeCommand(p *command.Program) *cli.Command {
 		Name: "rm", Aliases: []string{"remove"}, Usage: "Delete volumes, with their data",
 		ArgsUsage: "VOLUME [VOLUME...]",
 		Description: "A volume cannot be removed while a container uses it. --force deletes the data of a service " +
-			"that has no task there now, and also the containers of its ended tasks, with their logs.",
+			"that has no task there now, and also the containers of its ended tasks, with their logs.\n" +
+			"With VOLUME@NODE or PATH@NODE, --force gives up a lost node's own data. It never deletes a path of a " +
+			"machine.",
 		Flags: []cli.Flag{
 			flags.Bool(&force, "force,f", "Also remove the data of a service that exists, and snapshots"),
 			flags.String(&on, "node", "Node to remove it from, if several have a volume of this name"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(), func(name string) error {
-				err := ownapi.New(node).RemoveVolume(c.Context, name, on, force)
+				err := withRef(name, "", func(name string) error {
+					return ownapi.New(node).RemoveVolume(c.Context, name, on, force)
+				})
 				if hint := suggestVolume(c.Context, node, name, err); hint != "" {
 					return fmt.Errorf("%w%s", err, hint)
 				}

@@ -87,7 +87,7 @@ const (
 	setFields = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
 		Policy{Copies Every Pause Failover MaxAge FixedMaxAge AutoEvery AutoPause WAL Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}
-		Requests{Service Since Snapshot Err:t} BackupOnly Recovered Migration{Service Ended}
+		Requests{Service Since Snapshot Err:t} InPlace HolderName BackupOnly Recovered Migration{Service Ended}
 		Change{` + changeFields + `} Last{` + changeFields + `}
 		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL Gaps GapFrom GapTo}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}

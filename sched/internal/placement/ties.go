@@ -43,6 +43,9 @@ func (m *Map) MayTie(r *Spec) bool {
 // Ties returns what ties a task without a node, the strongest first. A later tie counts only if those before it are
 // loose, or their wait is over. A task that was created for one node can only be tied by a volume set.
 func (m *Map) Ties(r *Spec, t *state.Task) []Tie {
+	if tie := m.restoreTie(r, t); tie.Exists() {
+		return []Tie{tie}
+	}
 	if hold := m.awaitsUnnamed(t); hold.Exists() {
 		return append([]Tie{hold}, m.dataTies(r, t)...)
 	}

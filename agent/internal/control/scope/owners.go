@@ -21,8 +21,8 @@ const (
 func isStored(v state.View, volume string) bool {
 	onNode := func(n *state.Node) bool { return n.Volume(volume) != nil }
 	isLost := func(l state.LostVolume) bool { return l.Name == volume }
-	return slices.ContainsFunc(v.Nodes(), onNode) || v.VolumeSetOf(volume) != nil ||
-		slices.ContainsFunc(v.Cluster().LostVolumes, isLost)
+	hasSet := v.VolumeSetOf(volume) != nil || len(v.InPlaceSets(volume)) > 0
+	return slices.ContainsFunc(v.Nodes(), onNode) || hasSet || slices.ContainsFunc(v.Cluster().LostVolumes, isLost)
 }
 
 // unnamedVolumes returns the volumes that nodes keep for the service with a name.

@@ -1,0 +1,170 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A set in place (state.VolumeSet.InPlace) has no say in where tasks run, until its node is lost. Then its tasks wait
+// for it instead of starting empty, and go to the node on which it is restored. The texts are public, so they have the
+// names of the set's members, and not their paths.
+
+// restoreTie returns what the sets in place require of a task. It overrides all other ties.
+func (m *Map) restoreTie(r *Spec, t *state.Task) (tie Tie) {
+	for _, s := range m.sets {
+		if !s.UsedBy(t) || len(s.Volumes) == 0 {
+			continue
+		}
+
+		if hold := m.whyAwaited(r, t, s); !hold.Empty() {
+			return Tie{Hold: hold}
+		}
+		if m.followsRestore(r, t, s) {
+			tie = Tie{Places: []Place{{Node: m.nodes[s.Holder], Volume: s.Volumes[0]}}}
+		}
+	}
+
+	set, _ := m.NamedSetOf(r, t)
+	switch {
+	case set == nil || !tie.Exists():
+		return tie
+	case set.Holder == tie.Places[0].Node.ID:
+		return m.setTie(r, t)
+	}
+	return Tie{} // its other volumes have not arrived yet
+}
+
+// whyAwaited returns why a task has to wait for a set that its slot uses, or nothing.
+func (m *Map) whyAwaited(r *Spec, t *state.Task, s *state.VolumeSet) reason.Message {
+	isForOtherNode := t.NodeID != "" && t.NodeID != destination(s)
+	if !s.Open() && !isForOtherNode {
+		return reason.Sprintf("waits for the restore of %s on node %s", s.Volumes[0], m.NodeName(destination(s)))
+	}
+
+	holder := m.nodes[s.Holder]
+	if name := m.vanished(t, s); name != "" && !isForOtherNode {
+		return reason.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
+			"%[1]s@%[2]s` continues from a copy; `meshswarm volume create --node %[2]s %[1]s` starts empty", name,
+			holder.Name())
+	}
+
+	isLost := holder == nil || holder.Status.State == swarm.NodeStateDown
+	if !isLost || !s.Policy.Active() || !m.wouldStartEmpty(r, t, s) {
+		return reason.Message{}
+	}
+
+	return reason.Sprintf("waits for %s, which was on node %s: `meshswarm volume restore --all` brings it back from "+
+		"the backup, and `meshswarm volume rm --force %[1]s@%[2]s` gives it up", s.Volumes[0], s.HolderName)
+}
+
+// vanished returns a volume of a set with snapshots that its holder no longer has, if the task has to wait for that.
+func (m *Map) vanished(t *state.Task, s *state.VolumeSet) string {
+	holder, service := m.nodes[s.Holder], m.services[t.ServiceID]
+	if len(s.Paths) > 0 || !holder.Answers() || s.Copy(s.Holder).Snapshot == "" {
+		return ""
+	}
+	if service == nil || !waitsForever(service) {
+		return ""
+	}
+
+	if i := slices.IndexFunc(s.Volumes, func(name string) bool { return holder.Volume(name) == nil }); i >= 0 {
+		return s.Volumes[i]
+	}
+	return ""
+}
+
+// wouldStartEmpty reports whether a task would start without the data of a lost set, and nothing else holds it back.
+func (m *Map) wouldStartEmpty(r *Spec, t *state.Task, s *state.VolumeSet) bool {
+	_, isRestoredSwarm := m.cluster.Restored()
+	hasSnapshot := isRestoredSwarm || s.Copy(state.OffSite).Snapshot != ""
+
+	if n := m.nodes[t.NodeID]; n != nil { // of a global service
+		mayGetIt := isRestoredSwarm || n.Name() == s.HolderName
+		return hasSnapshot && mayGetIt && n.ID != s.Holder && !m.hasOwnData(r, t, s, n)
+	}
+	if isRestoredSwarm {
+		return true
+	}
+
+	// In a running swarm, a volume ties its task by itself, for as long as its service says.
+	service := m.services[t.ServiceID]
+	if !hasSnapshot || service == nil || !state.RunsOnce(service) {
+		return false
+	}
+	if !state.TiedByDirectories(service) || !waitsForever(service) {
+		return false
+	}
+
+	c := service.Spec.TaskTemplate.ContainerSpec
+	return slices.ContainsFunc(state.Binds(c), func(bind mount.Mount) bool {
+		member, _ := s.MemberAt(bind.Source)
+		isCache := state.DataPath{Kind: state.PathDirectory, Path: bind.Source}.IsCacheFor(c)
+		return member != "" && !bind.ReadOnly && !isCache && !m.anyNodeHas(bind.Source)
+	})
+}
+
+// hasOwnData reports whether a node has, for a task of a global service, what a lost set had on another.
+func (m *Map) hasOwnData(r *Spec, t *state.Task, lost *state.VolumeSet, n *state.Node) bool {
+	isCounterpart := func(s *state.VolumeSet) bool {
+		return s.Holder == n.ID && s.UsedBy(t) && (len(s.Paths) > 0) == (len(lost.Paths) > 0)
+	}
+	if slices.ContainsFunc(m.sets, isCounterpart) {
+		return true
+	}
+
+	if len(lost.Paths) > 0 {
+		_, isRestoredSwarm := m.cluster.Restored() // then the path is more likely a fresh checkout
+		isMissing := func(name string) bool { return n.BindSources[lost.Paths[name]] != state.SourcePresent }
+		return !isRestoredSwarm && !slices.ContainsFunc(lost.Volumes, isMissing)
+	}
+
+	named := m.Volumes(r, t)
+	return len(named) > 0 && !slices.ContainsFunc(named, func(name string) bool { return n.Volume(name) == nil })
+}
+
+func (m *Map) anyNodeHas(path string) bool {
+	for _, n := range m.nodes {
+		if n.Answers() && n.BindSources[path] == state.SourcePresent {
+			return true
+		}
+	}
+	return false
+}
+
+func waitsForever(s *state.Service) bool {
+	_, isLimited := state.VolumeWait(s)
+	return !isLimited
+}
+
+// followsRestore reports whether a task goes to the node on which a set of its slot was restored. That holds until the
+// slot has run there, and beyond that while the old node could draw it back to older data.
+func (m *Map) followsRestore(r *Spec, t *state.Task, s *state.VolumeSet) bool {
+	c, holder := s.Last, m.nodes[s.Holder]
+	if c == nil || c.Err != "" || t.NodeID != "" {
+		return false
+	}
+	if !holder.Answers() || !keepsTasks(holder) || !r.Allows(holder) {
+		return false
+	}
+
+	last := m.lastDiskUser(t)
+	if last == nil || (last.NodeID == c.From && !last.RunningAt.After(c.Since)) {
+		return true
+	}
+
+	service := m.services[t.ServiceID]
+	hasRival := c.From != s.Holder && m.nodes[c.From] != nil
+	return last.NodeID == s.Holder && hasRival && s.IsWritten() && service != nil && waitsForever(service)
+}
+
+// IsRestoredUnder reports whether a task has to stop, because a set in place is being restored on its node.
+func (m *Map) IsRestoredUnder(t *state.Task) bool {
+	return slices.ContainsFunc(m.sets, func(s *state.VolumeSet) bool {
+		return s.UsedBy(t) && s.Change != nil && !s.Open() && s.Holder == t.NodeID && s.Change.To == t.NodeID
+	})
+}
