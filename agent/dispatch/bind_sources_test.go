@@ -65,7 +65,7 @@ func TestMachinePathsOutlastTheirTasks(t *testing.T) {
 	f.startManager("m1").lead()
 	f.addBinder("stopped", "", "/stopped/")
 	f.addBinder("template", "", "/slots/{{.Task.Slot}}")
-	stored := []state.MachinePath{{Path: "/removed"}, {Path: "/running"}, {Path: "/slots/1"}, {Path: "/stopped", Size: 1}}
+	stored := []state.MachinePath{{Path: "/removed"}, {Path: "/running"}, {Path: "/slots/1"}, {Path: "/stopped"}}
 	reported := []state.MachinePath{{Path: "/running", Size: 2}}
 
 	change(f, f.store.View().Cluster(), func(c *state.Cluster) { c.Level = state.Oldest })

@@ -117,6 +117,12 @@ func (f *Facts) check() error {
 	if !f.hasValidMeshKeys() {
 		return errors.New("mesh key: not a WireGuard public key")
 	}
+	f.clipErrors()
+	return nil
+}
+
+// clipErrors shortens the texts that an honest node cannot keep short.
+func (f *Facts) clipErrors() {
 	for k, v := range f.PortErrors {
 		f.PortErrors[k] = state.Clip(v, maxText)
 	}
@@ -126,7 +132,6 @@ func (f *Facts) check() error {
 	f.EngineError = state.Clip(f.EngineError, maxText)
 	f.StartError = state.Clip(f.StartError, maxText)
 	f.Disk.Err = state.Clip(f.Disk.Err, maxText)
-	return nil
 }
 
 // hasValidMeshKeys reports whether the present and the next key are well-formed, and differ unless both are empty.

@@ -13,7 +13,8 @@ import (
 
 // Logins are the user's own credentials below the home directory. They are no paths of a project.
 var Logins = []string{
-	".aws", ".azure", ".config/gcloud", ".config/gh", ".docker", ".git-credentials", ".gnupg", ".kube", ".netrc", ".ssh",
+	".aws", ".azure", ".config/gcloud", ".config/gh", ".docker", ".git-credentials", ".gnupg", ".kube", ".netrc",
+	".ssh",
 }
 
 // IsLogin reports whether a clean path is one of the Logins of some user, or lies in one.

@@ -81,12 +81,15 @@ func findProject(stack string, services []*state.Service, history []*state.Deplo
 		}
 
 		isSent := func(m mount.Mount) bool { return state.ProjectPath(m) != "" }
-		sendsFiles = sendsFiles || slices.ContainsFunc(c.Mounts, isSent) || slices.ContainsFunc(c.Secrets, state.IsArchive)
+		if slices.ContainsFunc(c.Mounts, isSent) || slices.ContainsFunc(c.Secrets, state.IsArchive) {
+			sendsFiles = true
+		}
 		followsEdits = followsEdits || c.Labels[checkout.LabelBoundFiles] != ""
 
 		for _, m := range state.Binds(c) {
 			for dir := m.Source; dir != path.Dir(dir); dir = path.Dir(dir) {
-				if slices.ContainsFunc(hosts, func(host string) bool { return origins[state.DeployOrigin(host, dir)] }) {
+				isOrigin := func(host string) bool { return origins[state.DeployOrigin(host, dir)] }
+				if slices.ContainsFunc(hosts, isOrigin) {
 					p.dirs = append(p.dirs, dir)
 				}
 			}

@@ -133,7 +133,7 @@ func TestEachLabel(t *testing.T) {
 		t.Fatal("no labels", err)
 	}
 	for _, row := range rows {
-		if !slices.Contains(serviceLabels, row[1]) && !strings.HasPrefix(row[1], state.LabelPublish) {
+		if !slices.Contains(serviceLabels, row[1]) && !hasFreePrefix(row[1]) {
 			t.Errorf("deployers cannot set %s: allow it in labels.go, or make it an exception here", row[1])
 		}
 	}

@@ -58,11 +58,16 @@ func unlistedLabels(labels map[string]string, listed []string) (keys []string) {
 	return keys
 }
 
+// hasFreePrefix reports whether a service's label only narrows a published port, or decides on a mount's backup. That
+// goes to the swarm's store, which no deployer reads.
+func hasFreePrefix(key string) bool {
+	return strings.HasPrefix(key, state.LabelPublish) || strings.HasPrefix(key, state.LabelMountBackup)
+}
+
 // labelUses returns the labels of a service and its container that are not free.
 func labelUses(s *swarm.ServiceSpec) (uses []use) {
 	for _, key := range unlistedLabels(s.Labels, serviceLabels) {
-		narrowsPort := strings.HasPrefix(key, state.LabelPublish)
-		if !narrowsPort && !strings.HasPrefix(key, state.LabelMountBackup) {
+		if !hasFreePrefix(key) {
 			uses = append(uses, privilege("deploy.labels", key, "the label "+key, s.Labels[key]))
 		}
 	}

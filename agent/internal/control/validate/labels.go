@@ -29,14 +29,6 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if value != "true" && value != "false" {
 				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
 			}
-		case strings.HasPrefix(k, state.LabelMountBackup):
-			if err := validateMountBackup(k, value); err != nil {
-				return err
-			}
-		case k == state.LabelProjectBinds:
-			if state.ProjectBinds(s.Labels) == nil {
-				return apierr.Invalid(`invalid label %s: must list absolute paths, such as ["/srv/shop/data"]`, k)
-			}
 		case k == state.LabelUnnamedGeneration:
 			if _, err := strconv.ParseUint(value, 10, 64); err != nil {
 				return apierr.Invalid("invalid label %s=%q: must be a number", k, value)
@@ -46,9 +38,9 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return apierr.Invalid("invalid label %s=%q: must be empty, or list some of %s, with commas", k, value,
 					habits)
 			}
-		case k == state.LabelBesidePaths:
-			if _, ok := state.BesidePaths(s.Labels); !ok {
-				return apierr.Invalid(`invalid label %s=%q: must list absolute paths, such as ["/srv/conf"]`, k, value)
+		case k == state.LabelBesidePaths, k == state.LabelProjectBinds, strings.HasPrefix(k, state.LabelMountBackup):
+			if err := validatePathLabel(s.Labels, k); err != nil {
+				return err
 			}
 		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
 		case slices.Contains(scheduleLabels, k):
@@ -105,6 +97,24 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			return apierr.Invalid("unknown label %s: of those that start with %q there are %s and %sPORT/PROTOCOL",
 				k, state.LabelPrefix, strings.Join(known, ", "), state.LabelPublish)
 		}
+	}
+	return nil
+}
+
+// validatePathLabel checks a label that has paths in its key or its value.
+func validatePathLabel(labels map[string]string, key string) error {
+	var isList bool
+	switch key {
+	case state.LabelBesidePaths:
+		_, isList = state.BesidePaths(labels)
+	case state.LabelProjectBinds:
+		isList = state.ProjectBinds(labels) != nil
+	default:
+		return validateMountBackup(key, labels[key])
+	}
+
+	if !isList {
+		return apierr.Invalid(`invalid label %s=%q: must list absolute paths, such as ["/srv/conf"]`, key, labels[key])
 	}
 	return nil
 }

@@ -197,7 +197,8 @@ func TestVanishedPathHasNoSnapshot(t *testing.T) {
 	n, home := newTestNode(t), t.TempDir()
 	o := CaptureOptions{Volumes: data, Budget: time.Minute}
 
-	if _, err := n.at(home+"/data").Capture(t.Context(), o, snapshot.NewEncoder(io.Discard)); !errors.Is(err, ErrNoVolume) {
+	_, err := n.at(home+"/data").Capture(t.Context(), o, snapshot.NewEncoder(io.Discard))
+	if !errors.Is(err, ErrNoVolume) {
 		t.Errorf("the capture returned %v, want ErrNoVolume", err)
 	}
 	wantFiles(t, home)
