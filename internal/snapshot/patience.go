@@ -3,8 +3,11 @@ package snapshot
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/docker/go-units"
 )
 
 const (
@@ -18,6 +21,7 @@ type patienceKey struct{}
 
 // patience tells a caller why its requests are being repeated.
 type patience struct {
+	limit  time.Duration
 	report func(error)
 
 	mu   sync.Mutex
@@ -31,7 +35,12 @@ type patience struct {
 //
 // report gets a text for users about the first failure, and then at most every 30 seconds, on any goroutine.
 func WithPatience(ctx context.Context, report func(error)) context.Context {
-	return context.WithValue(ctx, patienceKey{}, &patience{report: report})
+	return WithPatienceFor(ctx, patienceTime, report)
+}
+
+// WithPatienceFor is WithPatience with another limit for each request.
+func WithPatienceFor(ctx context.Context, limit time.Duration, report func(error)) context.Context {
+	return context.WithValue(ctx, patienceKey{}, &patience{limit: limit, report: report})
 }
 
 func (p *patience) note(err error) {
@@ -42,6 +51,6 @@ func (p *patience) note(err error) {
 	}
 	p.mu.Unlock()
 	if due {
-		p.report(fmt.Errorf("%w; trying again for up to %.0f minutes", err, patienceTime.Minutes()))
+		p.report(fmt.Errorf("%w; trying again for up to %s", err, strings.ToLower(units.HumanDuration(p.limit))))
 	}
 }

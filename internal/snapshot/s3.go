@@ -123,7 +123,7 @@ func (b *bucket) do(ctx context.Context, method string, u *url.URL, header http.
 		switch {
 		case ctx.Err() != nil, !mayPass(err):
 			return nil, err
-		case patient != nil && b.answered.Load() && time.Since(began) < patienceTime:
+		case patient != nil && b.answered.Load() && time.Since(began) < patient.limit:
 			patient.note(err)
 		case attempt >= 3, errors.Is(err, ErrStalled):
 			return nil, err

@@ -31,8 +31,10 @@ func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
 		s.failChange(ctx, v, err)
 		return
 	}
-	offers, unlisted := s.search(ctx, v)
-	used, err := s.restore(ctx, v, offers)
+	patient, done := s.patient(ctx, v)
+	offers, unlisted := s.search(patient, v)
+	used, err := s.restore(patient, v, offers)
+	done()
 	switch {
 	case err == nil:
 		err = s.awaitFence(ctx, v, used.Size)
@@ -98,7 +100,7 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	var asking sync.WaitGroup
 	for i, place := range places {
 		asking.Go(func() {
-			found[i], errs[i] = s.searchPlace(ctx, v.Change, place)
+			found[i], errs[i] = s.searchPlace(ctx, v, place)
 			if errs[i] != nil {
 				s.log.Warn("a failover goes without the snapshots of a place", "peer", place, "err", errs[i])
 				errs[i] = reason.Errorf("list the snapshots of %s: %w", s.n.name(place), errs[i])
@@ -120,8 +122,8 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	return offers, cmp.Or(errs...)
 }
 
-// searchPlace returns the offers of a place that lists them within searchTime.
-func (s *set) searchPlace(ctx context.Context, c *state.HolderChange, place string) (_ []offer, err error) {
+// searchPlace returns the offers of a place that lists them in time.
+func (s *set) searchPlace(ctx context.Context, v *state.VolumeSet, place string) (_ []offer, err error) {
 	var src snapshot.Source
 	if place == state.OffSite {
 		src, err = s.awaitOffSite(ctx)
@@ -131,9 +133,12 @@ func (s *set) searchPlace(ctx context.Context, c *state.HolderChange, place stri
 	if err != nil {
 		return nil, err
 	}
+	if place == state.OffSite && s.dependsOnStore(ctx, v.Change) {
+		return offersOf(ctx, v.Change, place, src)
+	}
 	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
-	return offersOf(ctx, c, place, src)
+	return offersOf(ctx, v.Change, place, src)
 }
 
 // awaitOffSite is openOffSite, but keeps asking for the key for searchTime. That time counts only while a leader
@@ -170,7 +175,7 @@ func offersOf(ctx context.Context, c *state.HolderChange, place string, src snap
 	headers, err := src.Snapshots(ctx)
 	// Another node may hear of the failover later than this one.
 	for range 3 {
-		if err == nil || place != c.Source {
+		if err == nil || place != c.Source || place == state.OffSite {
 			break
 		}
 		if ctxtime.Sleep(ctx, minRetry) != nil {
@@ -309,6 +314,7 @@ func (s *set) restoreOne(ctx context.Context, v *state.VolumeSet, o offer, tag s
 	}
 	defer in.Close()
 	progress := func(bytes int64) {
+		s.fault(readOffSite, nil)
 		s.tellChange(v, state.ChangeReport{Phase: state.PhaseRestoring, Bytes: bytes, Total: o.Size})
 	}
 	if err := o.send(ctx, names, &counter{Sink: in, tell: progress}); err != nil {

@@ -74,8 +74,13 @@ const testKey = "key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"
 
 // aheadOf returns a swarm whose holder has sent its last snapshot to a place, but not to the keeper.
 func aheadOf(t *testing.T, place string) (w *testSwarm, last, kept string) {
+	return aheadIn(t, place, testKey+"directory="+t.TempDir())
+}
+
+// aheadIn is aheadOf with the file that describes the off-site store.
+func aheadIn(t *testing.T, place, store string) (w *testSwarm, last, kept string) {
 	w = newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
-	w.with(func() { w.offSite = testKey + "directory=" + t.TempDir() })
+	w.with(func() { w.offSite = store })
 	w.copied()
 	// A node that is no keeper gets no more snapshots, and deletes none.
 	w.update(func(s *state.VolumeSet) {

@@ -34,6 +34,9 @@ func (s *set) prepareRestore(ctx context.Context, v *state.VolumeSet) {
 
 // fetchWhole copies the snapshot to restore into the holder's repository, and verifies all of it, with its WAL.
 func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
+	ctx, done := s.patient(ctx, v)
+	defer done()
+
 	id := v.Change.Snapshot
 	s.mu.Lock()
 	s.givenUp = slices.DeleteFunc(s.givenUp, func(o string) bool { return o == id })
@@ -92,6 +95,9 @@ func (s *set) restoreInPlace(ctx context.Context, v *state.VolumeSet) {
 // replace takes a snapshot of the current files, removes the volumes, and restores the chosen snapshot into new ones,
 // which stay sealed until the change is over.
 func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
+	ctx, done := s.patient(ctx, v)
+	defer done()
+
 	d := s.n.cfg.Disk
 	why := reason.Reason{Code: reason.BeforeRestore, ID: v.Change.Snapshot}
 	saved, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) {

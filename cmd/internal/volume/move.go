@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -98,7 +99,7 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 	err := watchSet(ctx, node, name, change.Name(), set, func(set *state.VolumeSet) (done bool, _ error) {
 		switch last := set.Last; {
 		case set.Change != nil && set.Change.ID == change.ID:
-			if line := progress(set.Change, volumes, names(change.To)); line != shown {
+			if line := progress(set.Change, volumes, names(change.To)) + targetFault(set); line != shown {
 				shown = line
 				fmt.Fprintln(p.Err, line)
 			}
@@ -164,6 +165,16 @@ func progress(c *state.HolderChange, volumes, to string) string {
 		return fmt.Sprintf("restoring %s on %s%s", volumes, to, amount)
 	}
 	return fmt.Sprintf("copying %s to %s%s", volumes, to, amount)
+}
+
+// targetFault returns what keeps the target of a set's change from its work, such as a busy store, in parentheses.
+func targetFault(set *state.VolumeSet) string {
+	for _, f := range set.Faults {
+		if f.Node == set.Change.To {
+			return " (" + health.OneLine(f.Err) + ")"
+		}
+	}
+	return ""
 }
 
 // nodeNames returns a function from IDs to host names. It asks for the nodes when it is first called.
