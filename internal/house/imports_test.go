@@ -121,7 +121,7 @@ agent/task: agent/internal/journal internal/ownapi/allowlist raft/state
 
 # Volumes.
 agent/csi: agent/task raft/state
-agent/internal/volume: agent/docker agent/internal/volume/disk agent/task raft/state
+agent/internal/volume: agent/docker agent/internal/volume/disk agent/task internal/database raft/state
 agent/internal/volume/disk: agent/docker agent/engine agent/internal/control/apierr agent/internal/volume/seed
     internal/ownapi raft/state internal/stackvolume
 agent/internal/volume/lease:

@@ -134,11 +134,12 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 		s.awaitWriters(ctx, v)
 	}
 	due := time.Now().Add(wait)
-	for s.awaitTurn(ctx, v, time.Until(due)) == nil {
+	var a attempt
+	for s.awaitTurn(ctx, v, time.Until(due), a.began) == nil {
 		if err := s.closeRest(ctx, v); err != nil && ctx.Err() == nil { // `status` names the gap
 			s.log.Warn("record until when the database was stopped", "volumes", v.Volumes, "err", err)
 		}
-		a := attempt{began: time.Now()}
+		a = attempt{began: time.Now()}
 		s.paused = 0
 		err := s.takeNext(ctx, v)
 		if ctx.Err() != nil {

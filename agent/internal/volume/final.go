@@ -135,19 +135,21 @@ func (s *set) noteFinalLocked(v *state.VolumeSet, status *state.HolderStatus) {
 
 // awaitTurn returns nil when the next snapshot is due: after wait, on request, or as soon as the writers have ended. No
 // scheduled snapshot follows the final one of a node that stops, or of services that are gone, so that all places end
-// up with the same snapshot.
-func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Duration) error {
+// up with the same snapshot. last is when the previous attempt began.
+func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Duration, last time.Time) error {
+	databases := databaseWatch{set: s, tried: last}
 	onTime, settled := time.After(wait), time.After(startTime)
 	for {
 		current, changed := s.view()
 		walChanged := s.wal.changes()
 		now, _ := s.lull()
 		final, tried := s.final(v)
+		hasStarted, starting := databases.check(ctx, current)
 		var unwritten <-chan time.Time
 		switch {
 		case now != nodeStopped && s.request().ID != "":
 			return nil
-		case now == writing && s.wal.needsSnapshot(current):
+		case now == writing && (hasStarted || s.wal.needsSnapshot(current)):
 			return nil
 		case now == noWriterYet && !tried && len(v.Users) > 0:
 			unwritten = settled // tasks are probably about to start
@@ -165,6 +167,7 @@ func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Durat
 			}
 			onTime = time.After(walEvery)
 		case <-walChanged:
+		case <-starting:
 		case <-unwritten:
 			return nil
 		case <-changed:

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -161,9 +162,10 @@ type testSwarm struct {
 	exec, save, prefetch error
 	prefetches           int
 	offSite              string
-	asked                bool    // for offSite
-	noKey                []error // the keeper gets these first
-	starting             int     // how often the tasks are still found not to be healthy
+	asked                bool      // for offSite
+	noKey                []error   // the keeper gets these first
+	starting             int       // how often the tasks are still found not to be healthy
+	runningSince         time.Time // after that; zero for long ago
 }
 
 func newTestSwarm(t *testing.T, change func(*state.VolumeSet)) *testSwarm {
@@ -248,7 +250,7 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			w.with(func() {
 				w.starting--
 				if w.starting < 0 {
-					since = time.Unix(1, 0)
+					since = cmp.Or(w.runningSince, time.Unix(1, 0))
 				}
 			})
 			return since
