@@ -252,6 +252,10 @@ func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 				s.refuse(q.task.Task, reason.Sprintf("waits for a snapshot of volume %s", set.PublicName()))
 				return true
 			}
+			if why := volumeset.WhyNoSnapshot(s.b.view, set, q.task.Task, mounts); !why.Empty() {
+				s.refuse(q.task.Task, why)
+				return true
+			}
 		}
 		return false
 	})

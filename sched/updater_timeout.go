@@ -71,6 +71,8 @@ func (u *updater) giveUp(s *serviceInfo, r *rollout, t *state.Task, c swarm.Upda
 	u.leave(s, r, p, t)
 	if message := t.StatusMessage(); message.DelaysStart() {
 		what = reason.Sprintf("%s: it %s", what, message)
+	} else if err := t.StatusErr(); err.Code == reason.SnapshotFailed || err.Code == reason.VolumeVanished {
+		what = reason.Sprintf("%s: it %s", what, err)
 	}
 	what = what.With(reason.Reason{Code: reason.TaskFailed, ID: t.ID})
 	if !u.failure(s, r, c, what) {

@@ -9,6 +9,7 @@ var table = []*Feature{
 	InPlaceBackups,
 	UnnamedCopies,
 	InheritedHostnames,
+	UpdateSnapshots,
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
@@ -21,6 +22,12 @@ var InheritedHostnames = &Feature{level: 7, name: "a host name that outlasts its
 
 // UnnamedCopies lets unnamed volumes join the volume sets of named ones, and so have copies and a failover.
 var UnnamedCopies = &Feature{level: 7, name: "a copy of unnamed volumes", instead: "mount a named volume"}
+
+// UpdateSnapshots stops an update whose snapshot has failed. Until then all updates go on, as with the row's label.
+var UpdateSnapshots = &Feature{
+	level: 7, name: "the choice to update without a snapshot", Labels: []string{"meshswarm.update.snapshot"},
+	instead: "leave it out, because updates go on without one until then",
+}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

@@ -303,12 +303,12 @@ func (c *setCheck) progress() string {
 	return text
 }
 
-// requests names the changes of services that went ahead without their snapshot.
+// requests names the changes of services that have got no snapshot. They wait for another, or have gone ahead.
 func (c *setCheck) requests() {
 	for _, q := range c.Requests {
 		if q.Service != "" && q.Err != "" {
 			c.add(Warning, "request "+q.Service, "meshswarm volume snapshots "+c.Ref(),
-				"was not snapshotted before service %s was changed %s ago: %s", q.Service, c.age(q.Since), q.Err)
+				"could not be snapshotted for a change of service %s %s ago: %s", q.Service, c.age(q.Since), q.Err)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func TestCopyProblems(t *testing.T) {
 		},
 
 		"no off-site backup for 1m0s": func(s *set) { s.OffSiteEnded = now.Add(-time.Minute) },
-		"was not snapshotted before service app was changed 0s ago: full": func(s *set) {
+		"could not be snapshotted for a change of service app 0s ago: full": func(s *set) {
 			s.Requests = []state.SnapshotRequest{{Service: "app", Since: now}, {Service: "db", Since: now}}
 			s.Requests[0].Err = "full"
 		},

@@ -39,6 +39,10 @@ const (
 	Interrupted Code = "interrupted"
 	// PreStopFailed is for a task that was stopped although its pre_stop hook has failed.
 	PreStopFailed Code = "pre-stop-failed"
+	// VolumeVanished is for a task that waits on its node, because a volume with its data is gone.
+	VolumeVanished Code = "volume-vanished"
+	// SnapshotFailed is for a task of an update that waits, because the snapshot before that update has failed.
+	SnapshotFailed Code = "snapshot-failed"
 	// Severed is for a task that counts as stopped, and whose container is only cut off from its networks.
 	Severed Code = "severed"
 	// SiteUnserved is for a running task that does not serve the Port of a new or changed site.
@@ -73,6 +77,8 @@ const (
 	BeforeChange Code = "before-change"
 	// AfterHooks is for a snapshot after pre_start hooks, of a set whose WAL is not sent.
 	AfterHooks Code = "after-hooks"
+	// SnapshotSlow is for a request whose snapshot has not failed, but takes longer than a change waits.
+	SnapshotSlow Code = "snapshot-slow"
 	// BeforeRestore is for a snapshot of the files that the restore of the snapshot with the ID has replaced.
 	BeforeRestore Code = "before-restore"
 )

@@ -27,6 +27,9 @@ const (
 	// an empty volume. Without the label, the task waits without limit. With 0s, the service is placed as if
 	// its volumes were empty.
 	LabelVolumeWait = "meshswarm.volumes.wait"
+	// LabelUpdateSnapshot, whose only value is SnapshotOptional, lets an update go on if the snapshot before it fails.
+	LabelUpdateSnapshot = "meshswarm.update.snapshot"
+	SnapshotOptional    = "optional"
 	// LabelRuntime, whose only value is GVisor, has the tasks run in gVisor, whatever their node's runtime is.
 	LabelRuntime = "meshswarm.runtime"
 	// LabelOwner (UID[:GID]) is the user to whom a task's files belong where the built-in engine emulates users.

@@ -104,6 +104,7 @@ func (p *Planner) guard(s *state.VolumeSet) {
 		if why := reasonFor(p.View, s, entries); why != "" {
 			p.request(s, service.Spec.Name, why)
 		}
+		p.askAgain(s, service, mounts)
 		maps.Copy(current, entries)
 	}
 	if s.Seen == nil || len(s.Seen) > len(current)+maxSeen {
@@ -116,7 +117,8 @@ func (p *Planner) guard(s *state.VolumeSet) {
 		case cannotSnapshot(p.View, s) != "":
 			p.setText(s, &q.Err, reason.Public(cannotSnapshot(p.View, s)))
 		case q.Service != "" && p.due(q.Since.Add(p.patience(s, q.Service))):
-			p.setText(s, &q.Err, reason.Sprintf("it took more than %s", p.patience(s, q.Service)))
+			slow := reason.Sprintf("it took more than %s", p.patience(s, q.Service))
+			p.setText(s, &q.Err, slow.As(reason.SnapshotSlow))
 		}
 	}
 	s.Requests = slices.DeleteFunc(s.Requests, func(q state.SnapshotRequest) bool {

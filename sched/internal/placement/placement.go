@@ -151,7 +151,7 @@ func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
 // dataLabels are the labels of a service that change what ties its tasks to nodes.
 var dataLabels = []string{
 	state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds, state.LabelKeepUnnamed,
-	state.LabelUnnamedGeneration, state.LabelVolumeCopies, state.LabelVolumeOffSite,
+	state.LabelUnnamedGeneration, state.LabelVolumeCopies, state.LabelVolumeOffSite, state.LabelUpdateSnapshot,
 }
 
 // AddSpec records a new revision. allows reports whether a node satisfies its constraints.

@@ -57,6 +57,9 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				state.LabelVolumeBackup, state.LabelMountBackup+"TARGET")
 			return apierr.Invalid("unknown label %s: for volumes there are %s, %s", k, state.LabelVolumeWait,
 				strings.ReplaceAll(strings.Join(others, ", "), volumeLabels, "."))
+		case k == state.LabelUpdateSnapshot && value == state.SnapshotOptional:
+		case k == state.LabelUpdateSnapshot:
+			return apierr.Invalid("invalid label %s=%q: must be %s", k, value, state.SnapshotOptional)
 		case k == state.LabelUpdateTimeout:
 			if d, err := time.ParseDuration(value); err != nil || d < state.MinUpdateTimeout {
 				return apierr.Invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",
@@ -93,7 +96,7 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 		default:
 			known := slices.Concat(state.TaskLabels, scheduleLabels,
 				[]string{state.LabelRebalance, state.LabelUpdateOrder, state.LabelProbe, state.LabelUpdateTimeout,
-					state.LabelWeb, egresslist.Label, volumeLabels + "*"})
+					state.LabelUpdateSnapshot, state.LabelWeb, egresslist.Label, volumeLabels + "*"})
 			return apierr.Invalid("unknown label %s: of those that start with %q there are %s and %sPORT/PROTOCOL",
 				k, state.LabelPrefix, strings.Join(known, ", "), state.LabelPublish)
 		}
