@@ -97,6 +97,7 @@ func (d *daemon) member() (api.Member, bool) {
 		Rehearse:      m.scratch.Serve,
 		Check:         m.executor.Check,
 		Space:         m.space,
+		Volumes:       socketVolumes{m},
 		ProjectFiles:  m.executor.ProjectFiles,
 		Logs:          m.taskLogs.Search,
 		Refusals:      m.refusals,

@@ -82,6 +82,7 @@ type membership struct {
 	executor       *docker.Executor
 	disk           *disk.Disk
 	volumes        *volume.Node
+	ledger         *volume.Ledger
 	scratch        *scratch.Starter
 	orphans        *orphans.Orphans
 	worker         *task.Worker
@@ -161,7 +162,7 @@ func (m *membership) buildSession() (err error) {
 	m.facts = facts.New(facts.Config{
 		Settings:   m.settings,
 		Level:      m.takeover.level,
-		Engine:     m.executor,
+		Engine:     reportedEngine{m.executor, m.ledger},
 		StartError: m.builtin.startError,
 		HasSets:    func() bool { return m.volumes.HasSets() },
 		Measure: func(ctx context.Context, path string, limit int64) (int64, error) {
@@ -195,7 +196,7 @@ func (m *membership) buildSession() (err error) {
 		RPC:       m.client,
 		Managers:  m.managers.all,
 		Facts:     m.facts.Get,
-		Handler:   sessionHandler{m.assignments, m.executor, m.executor, m.clusterVolumes},
+		Handler:   sessionHandler{m.assignments, m.executor, m.executor, m.ledger, m.clusterVolumes},
 		Renew:     m.renewer.Renew,
 		Trust:     m.session.trust,
 		Connected: m.session.setConnected,

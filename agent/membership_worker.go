@@ -59,6 +59,8 @@ func (m *membership) buildExecutor() (err error) {
 		Images:         m.images,
 		Pulling:        m.images.Fetching,
 		VolumesChanged: func() { m.facts.VolumesChanged() },
+		Admit:          func(ctx context.Context, t state.AssignedTask) error { return m.ledger.Admit(ctx, t) },
+		Removing:       func(name string) func() { return m.ledger.Removing(name) },
 		Incomplete:     func() []string { return m.disk.Incomplete() },
 		Answered:       func(err error) { m.facts.Watch.Answered(err) },
 		BeforeRemoval:  m.taskLogs.BeforeRemoval,
@@ -70,6 +72,7 @@ func (m *membership) buildExecutor() (err error) {
 	}
 	m.imageUpkeep = m.newImageUpkeep()
 	m.space = m.newSpaceKeeper()
+	m.ledger = m.newLedger()
 	m.buildVolumes()
 	m.scratch = m.newScratch()
 	return nil

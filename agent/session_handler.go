@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	nodevolume "github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -25,6 +26,7 @@ type sessionHandler struct {
 	*dataplane.Assignments
 	executor       task.Executor
 	volumes        *docker.Executor
+	ledger         *nodevolume.Ledger
 	clusterVolumes *csi.Node
 }
 
@@ -56,7 +58,7 @@ func (h sessionHandler) Volumes(
 			volume.CreateOptions{Name: req.Name, Driver: req.Driver, DriverOpts: req.Options, Labels: req.Labels})
 		out.Volumes = []state.EngineVolume{v}
 	case state.VolumesRemove:
-		err = h.volumes.RemoveVolume(ctx, req.Name, req.Force)
+		err = h.removeVolume(ctx, req)
 	case state.VolumesPrune:
 		labels := labelFilter(req.Filters)
 		out.Volumes, out.Reclaimed, err = h.volumes.PruneVolumes(ctx, req.All, req.Keep,
@@ -70,6 +72,14 @@ func (h sessionHandler) Volumes(
 			"manager's", req.Do)
 	}
 	return out, err
+}
+
+// removeVolume removes a volume from the engine, or gives up one that has vanished.
+func (h sessionHandler) removeVolume(ctx context.Context, req state.VolumeRequest) error {
+	if hadVanished, err := h.ledger.GiveUp(ctx, req.Name); hadVanished || err != nil {
+		return err
+	}
+	return h.volumes.RemoveVolume(ctx, req.Name, req.Force)
 }
 
 func labelFilter(in map[string][]string) filters.Args {

@@ -112,6 +112,7 @@ POST /swarm/unlock  POST /nodes/node2/update  DELETE /nodes/node2
 POST /networks/prune  POST /networks/<network>/connect  POST /networks/<network>/disconnect
 POST /volumes/create  POST /volumes/prune  PUT /volumes/<volume>  DELETE /volumes/<volume>
 GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET /containers/c0ffee/stats
+DELETE /containers/c0ffee
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  POST /containers/c0ffee/exec  POST /exec/e1/start
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 GET /meshswarm/managers  POST /meshswarm/services/<service>/files  POST /meshswarm/images/record

@@ -110,7 +110,7 @@ func TestSwarmVolumes(t *testing.T) {
 		t.Errorf("prune: %d %s", code, text)
 	}
 	if got := strings.Join(fc.asked, "\n"); !strings.Contains(got, "prune "+testNode+"  all=true keep=[data]") ||
-		!strings.Contains(got, "prune "+testWorker+"  all=true keep=[]") {
+		!strings.Contains(got, "prune "+testWorker+"  all=true keep=[data]") { // it may not have reported it yet
 		t.Errorf("asked:\n%s", got)
 	}
 

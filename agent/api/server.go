@@ -123,6 +123,8 @@ type Member struct {
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
 	// Space measures and frees the node's disks.
 	Space *space.Keeper
+	// Volumes guards the volumes of the node's engine against Docker's routes.
+	Volumes Volumes
 	// ProjectFiles writes the archive that a project's secret stands for (docker.Executor.ProjectFiles).
 	ProjectFiles func(ctx context.Context, secret []byte, wanted func(string) bool, w io.Writer) error
 	// Logs searches the logs on this node.

@@ -1,12 +1,10 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 
 	"github.com/docker/docker/api/server/httputils"
@@ -116,6 +114,9 @@ func (s *Server) createVolume(
 	case isForwarded(ctx):
 		return apierr.NoPage()
 	}
+	if m, _ := s.cfg.Member(); m.Volumes != nil {
+		defer m.Volumes.Changed()
+	}
 	return s.engine.proxy(ctx, w, r, vars)
 }
 
@@ -146,7 +147,7 @@ func (s *Server) deleteVolume(
 	case c == nil && isForwarded(ctx):
 		return apierr.Missing("volume", vars["name"])
 	case c == nil:
-		return s.engine.proxy(ctx, w, r, vars)
+		return s.deleteEngineVolume(ctx, w, r, vars)
 	}
 	return s.leader.viaLeader(func(_ context.Context, w http.ResponseWriter, r *http.Request,
 		_ map[string]string) error {
@@ -156,88 +157,4 @@ func (s *Server) deleteVolume(
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	})(ctx, w, r, vars)
-}
-
-// pruneAnonymousVersion is the API version since which pruning only removes anonymous volumes, unless the filter "all"
-// is set. In older versions it removes every volume that no container uses.
-const pruneAnonymousVersion = "1.42"
-
-// anonymousVolume matches the names that engines give to anonymous volumes.
-var anonymousVolume = regexp.MustCompile(`^[0-9a-f]{64}$`)
-
-// pruneVolumes emulates pruning only anonymous volumes on an engine that is older than pruneAnonymousVersion. Passed on
-// unchanged, a harmless prune would remove the data of every service that is not running at the moment.
-func (e *engine) pruneVolumes(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
-) error {
-	p, err := e.ping(ctx)
-	if err != nil {
-		return err
-	}
-	if !versions.LessThan(p.version, pruneAnonymousVersion) ||
-		versions.LessThan(cmp.Or(vars["version"], MaxVersion), pruneAnonymousVersion) {
-		return e.proxy(ctx, w, r, vars)
-	}
-	f, err := filters.FromJSON(r.FormValue("filters"))
-	if err != nil {
-		return err
-	}
-	all, err := f.GetBoolOrDefault("all", false)
-	if err != nil {
-		return err
-	}
-	for _, v := range f.Get("all") {
-		f.Del("all", v)
-	}
-	if all {
-		if r.URL.RawQuery, err = filterQuery(f); err != nil {
-			return err
-		}
-		return e.proxy(ctx, w, r, vars)
-	}
-	if err := f.Validate(map[string]bool{"label": true, "label!": true}); err != nil {
-		return err
-	}
-	out, err := e.pruneAnonymous(ctx, f)
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, out)
-}
-
-// pruneAnonymous removes the anonymous volumes that match and that no container uses.
-func (e *engine) pruneAnonymous(ctx context.Context, f filters.Args) (volume.PruneReport, error) {
-	out := volume.PruneReport{VolumesDeleted: []string{}}
-	var unused volume.ListResponse
-	query := url.Values{"filters": {`{"dangling":["true"]}`}}
-	if err := e.query(ctx, "", http.MethodGet, "/volumes", query, &unused); err != nil {
-		return out, err
-	}
-	var failed error
-	for _, v := range unused.Volumes {
-		if !anonymousVolume.MatchString(v.Name) || !control.MatchPruneLabels(f, v.Labels) {
-			continue
-		}
-		err := e.send(ctx, "", http.MethodDelete, "/volumes/"+v.Name, nil, nil, nil)
-		switch answer, answered := errors.AsType[*engineError](err); {
-		case err == nil:
-			out.VolumesDeleted = append(out.VolumesDeleted, v.Name)
-		case !answered:
-			return out, err
-		case answer.code != http.StatusNotFound && answer.code != http.StatusConflict: // those: removed, or used by now
-			failed = errors.Join(failed, err)
-		}
-	}
-	if len(out.VolumesDeleted) == 0 {
-		return out, failed
-	}
-	return out, nil
-}
-
-func filterQuery(f filters.Args) (string, error) {
-	text, err := filters.ToJSON(f)
-	if text == "" || err != nil {
-		return "", err
-	}
-	return url.Values{"filters": {text}}.Encode(), nil
 }

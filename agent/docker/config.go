@@ -68,6 +68,10 @@ type Config struct {
 	BeforeRemoval func(context.Context, container.Summary) error
 	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
 	VolumesChanged func()
+	// Admit is called before a task's volumes are created, and may keep that from happening. Optional.
+	Admit func(context.Context, state.AssignedTask) error
+	// Removing is called before a volume is removed on request, and done when that has ended. Optional.
+	Removing func(name string) (done func())
 	// Incomplete returns the names of volumes that are being filled. They are not listed, and tasks wait for them.
 	// Optional.
 	Incomplete func() []string
@@ -77,6 +81,12 @@ type Config struct {
 
 // withDefaults returns the configuration with its optional values set.
 func (cfg Config) withDefaults() Config {
+	if cfg.Admit == nil {
+		cfg.Admit = func(context.Context, state.AssignedTask) error { return nil }
+	}
+	if cfg.Removing == nil {
+		cfg.Removing = func(string) func() { return func() {} }
+	}
 	cfg.MTU = cmp.Or(cfg.MTU, defaultMTU)
 	cfg.SandboxTimeout = cmp.Or(cfg.SandboxTimeout, defaultSandboxTimeout)
 	cfg.Binary = cmp.Or(cfg.Binary, "/proc/self/exe")

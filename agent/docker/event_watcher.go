@@ -26,6 +26,8 @@ type eventWatcher struct {
 	containers *containers
 	log        *slog.Logger
 	answered   func(error) // Config.Answered
+	// volumesChanged is called when a named volume was created or removed, by whomever.
+	volumesChanged func()
 
 	mu       sync.Mutex
 	watchers map[string]map[chan struct{}]struct{} // by task ID
@@ -72,8 +74,9 @@ func (w *eventWatcher) follow(ctx context.Context, connected func()) error {
 	}
 	// Follow all containers, because those that a user connects to a network have no labels of this node.
 	f := filters.NewArgs(filters.Arg("type", string(events.ContainerEventType)))
+	f.Add("type", string(events.VolumeEventType))
 	// The last two are Podman's names.
-	for action := range strings.FieldsSeq("die health_status oom destroy start unpause update died remove") {
+	for action := range strings.FieldsSeq("create die health_status oom destroy start unpause update died remove") {
 		f.Add("event", action)
 	}
 	// The engine answers before it subscribes. Asking for the last two seconds, too, closes that gap.
@@ -84,11 +87,21 @@ func (w *eventWatcher) follow(ctx context.Context, connected func()) error {
 	for {
 		select {
 		case m := <-messages:
-			w.kick(cmp.Or(m.Actor.Attributes[state.LabelTask], m.Actor.ID))
+			w.handle(m)
 		case err := <-errs:
 			// The client's goroutine ends with this error, and sends no more.
 			return wrap("follow the engine's events", err)
 		}
+	}
+}
+
+func (w *eventWatcher) handle(m events.Message) {
+	isVolume := m.Type == events.VolumeEventType
+	switch {
+	case isVolume && !randomName.MatchString(m.Actor.ID):
+		w.volumesChanged()
+	case !isVolume && m.Action != events.ActionCreate:
+		w.kick(cmp.Or(m.Actor.Attributes[state.LabelTask], m.Actor.ID))
 	}
 }
 

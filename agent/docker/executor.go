@@ -88,7 +88,8 @@ func assemble(cfg Config) *Executor {
 	e.containers = &containers{engine: e.engine, owner: e.owner, log: log, beforeRemoval: cfg.BeforeRemoval}
 	e.events = &eventWatcher{
 		engine: e.engine, containers: e.containers, log: log, answered: cfg.Answered,
-		watchers: map[string]map[chan struct{}]struct{}{},
+		volumesChanged: func() { e.engineVolumes.changed() },
+		watchers:       map[string]map[chan struct{}]struct{}{},
 	}
 
 	e.images = newImageFetcher(cfg, log)
@@ -117,7 +118,7 @@ func assemble(cfg Config) *Executor {
 	}
 	e.volumes = &nodeVolumes{
 		engine: e.engine, owner: e.owner, log: log, containers: e.containers, directories: e.directories,
-		engineVolumes: e.engineVolumes, versions: e.versions,
+		engineVolumes: e.engineVolumes, versions: e.versions, removing: cfg.Removing,
 	}
 	e.directoryMaker = &directoryMaker{api: api, containers: e.containers}
 	e.imagePaths = &pathSummaries{}
@@ -163,7 +164,7 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 	c.volumes = taskVolumes{
 		owner: e.owner, engine: e.engine, containers: e.containers, content: e.content, dirs: e.dirs,
 		helpers: e.helpers, directories: e.directories, engineVolumes: e.engineVolumes, versions: e.versions,
-		nodeVolumes: e.volumes, directoryMaker: e.directoryMaker, imagePaths: e.imagePaths,
+		nodeVolumes: e.volumes, directoryMaker: e.directoryMaker, imagePaths: e.imagePaths, admit: e.cfg.Admit,
 		task: &c.task, log: log,
 	}
 	return c

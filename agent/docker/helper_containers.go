@@ -67,7 +67,7 @@ func (h *helperContainers) create(
 		if cfg.Image, err = h.sandboxImage.ensure(ctx); err != nil {
 			return "", err
 		}
-		if made, err = h.api.ContainerCreate(ctx, cfg, host, nil, nil, ""); !cerrdefs.IsNotFound(err) {
+		if made, err = h.createOnExisting(ctx, cfg, host); !cerrdefs.IsNotFound(err) {
 			break
 		}
 		h.sandboxImage.lost()

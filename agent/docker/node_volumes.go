@@ -44,6 +44,7 @@ type nodeVolumes struct {
 	directories   *directories
 	engineVolumes *engineVolumes
 	versions      *volumeVersions
+	removing      func(name string) (done func()) // Config.Removing
 
 	discarding sync.Mutex
 }
@@ -239,6 +240,7 @@ func (nv *nodeVolumes) rename(ctx context.Context, from, to string, labels map[s
 	if err != nil {
 		return err
 	}
+	defer nv.removing(from)()
 	_, err = nv.create(ctx,
 		volume.CreateOptions{Name: to, Labels: labels, DriverOpts: map[string]string{RenameOption: inEngine}})
 	return err
@@ -250,6 +252,7 @@ func (nv *nodeVolumes) remove(ctx context.Context, name string, force bool) erro
 		return err
 	}
 	defer nv.engineVolumes.changed()
+	defer nv.removing(name)()
 	return nv.versions.removeNamed(ctx, name, force)
 }
 
@@ -307,7 +310,9 @@ func (nv *nodeVolumes) prune(
 		}
 		gone := true
 		if all || anonymous(v) {
+			done := nv.removing(v.Name)
 			err = nv.versions.removeNamed(ctx, v.Name, false)
+			done()
 		} else {
 			gone, err = nv.versions.removeUnused(ctx, inv.named(v.Name))
 		}

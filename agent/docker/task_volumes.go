@@ -30,6 +30,7 @@ type taskVolumes struct {
 	versions       *volumeVersions
 	directoryMaker *directoryMaker
 	imagePaths     *pathSummaries
+	admit          func(context.Context, state.AssignedTask) error // Config.Admit
 
 	task  *state.AssignedTask
 	image engineImage
@@ -51,6 +52,9 @@ func (tv *taskVolumes) prepare(ctx context.Context, spec *swarm.ContainerSpec) (
 		return nil, fmt.Errorf("record the directories of its bind mounts: %w", err)
 	}
 	if err := tv.clearDiscards(ctx); err != nil {
+		return nil, err
+	}
+	if err := tv.admit(ctx, *tv.task); err != nil {
 		return nil, err
 	}
 	if err := tv.mountVersions(ctx, &with); err != nil {

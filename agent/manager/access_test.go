@@ -40,6 +40,8 @@ var wantAccess = map[string]rpc.Access{
 	"POST /v1/disconnect":    rpc.AccessMember,
 	"POST /v1/detach":        rpc.AccessMember,
 	"POST /v1/withdraw":      rpc.AccessMember,
+	"POST /v1/volume-needs":  rpc.AccessMember,
+	"POST /v1/volume-gone":   rpc.AccessMember,
 	"POST /v1/removed":       rpc.AccessMember,
 	"POST /v1/site-keys":     rpc.AccessMember,
 	"POST /v1/lease":         rpc.AccessMember,

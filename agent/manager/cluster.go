@@ -55,6 +55,8 @@ func (c *Cluster) routes(s *rpc.Server, forwarded http.Handler) {
 	s.Handle(rpc.PathLeader, http.HandlerFunc(c.serveLeader))
 	s.Handle(rpc.PathQuorumLeave, http.HandlerFunc(c.serveLeaveRaft))
 	s.Handle(rpc.PathRemoved, c.onLeader(c.serveRemoved))
+	s.Handle(rpc.PathVolumeNeeds, c.onLeader(c.serveVolumeNeeds))
+	s.Handle(rpc.PathVolumeGone, c.onLeader(c.serveVolumeRemoved))
 	s.Handle(rpc.PathWithdraw, c.onLeader(c.serveWithdraw))
 	s.Handle(rpc.PathLease, c.onLeader(c.serveLease))
 	s.HandleStream(rpc.PathAPI, forwarded)

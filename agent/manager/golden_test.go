@@ -20,5 +20,8 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "disconnect-request", goldentest.JSON[disconnectRequest]())
 	goldentest.Check(t, "attachable-answer", goldentest.JSON[[]state.AssignedNetwork]())
 	goldentest.Check(t, "removed-nodes", goldentest.JSON[removedNodes]())
+	goldentest.Check(t, "volume-name", goldentest.JSON[volumeName]())
+	goldentest.Check(t, "volume-names", goldentest.JSON[volumeNames]())
+	goldentest.Check(t, "volume-needs", goldentest.JSON[volumeNeeds]())
 	goldentest.CheckWords(t, map[string]any{"refused": codeRefused})
 }

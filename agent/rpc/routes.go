@@ -26,6 +26,8 @@ const (
 	PathDisconnect  = "/v1/disconnect"
 	PathWithdraw    = "/v1/withdraw"
 	PathRemoved     = "/v1/removed"
+	PathVolumeNeeds = "/v1/volume-needs"
+	PathVolumeGone  = "/v1/volume-gone"
 	PathSiteKeys    = "/v1/site-keys"
 	PathLease       = "/v1/lease"
 	PathQuorum      = "/v1/quorum"
@@ -77,6 +79,8 @@ var routes = []Route{
 	{"POST", PathDisconnect, AccessMember, "takes one network away from such a task"},
 	{"POST", PathWithdraw, AccessMember, "the removal of the caller itself, as long as it has never taken part"},
 	{"POST", PathRemoved, AccessMember, "which nodes were removed: the caller stops containers that they left"},
+	{"POST", PathVolumeNeeds, AccessMember, "which of the caller's volumes a prune keeps, and tasks wait for"},
+	{"POST", PathVolumeGone, AccessMember, "a user has removed a volume of the caller: it leaves the swarm's backup"},
 	{"POST", PathLease, AccessMember, "the leases of volume sets that the caller holds, or is to take over"},
 	{"POST", PathLeader, AccessManager, "who leads: before a manager continues alone or gives up a damaged store"},
 	{"POST", PathQuorumLeave, AccessManager, "the caller leaves raft"},

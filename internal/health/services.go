@@ -155,7 +155,9 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 		c.starting, c.waiting = c.waiting, nil
 	}
 	var own Problem
-	switch {
+	switch vanished := awaitsVanished(tasks); {
+	case vanished != nil:
+		own = vanishedProblem(s, vanished)
 	case state.Scheduled(&s.Spec):
 		own = runProblem(all.Runs[s.ID], c, now)
 	case len(replicas) > 0 || len(tasks) == 0: // otherwise the update says why there are none

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -74,6 +75,24 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 		out = append(out, p)
 	}
 	return out
+}
+
+// awaitsVanished returns a task that waits on its node for a volume that is gone, or nil.
+func awaitsVanished(tasks []*swarm.Task) *swarm.Task {
+	for _, t := range tasks {
+		isWanted := state.Rank(t.DesiredState) < state.Rank(swarm.TaskStateShutdown)
+		if isWanted && t.Status.State == swarm.TaskStatePreparing && reason.TaskErr(t).Code == reason.VolumeVanished {
+			return t
+		}
+	}
+	return nil
+}
+
+// vanishedProblem is like taskProblem, for the result of awaitsVanished.
+func vanishedProblem(s *swarm.Service, t *swarm.Task) Problem {
+	p := Problem{Severity: Error, Command: "service ps --no-trunc"}
+	p.setText(reason.Sprintf("%s: one %s", runsText(s), reason.TaskErr(t)))
+	return p
 }
 
 // DataOn returns a sentence for each volume whose data is on a node and no other: which services use it, and what they

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -83,5 +84,19 @@ func TestDataOnWithCopies(t *testing.T) {
 		if got := DataOn("n1", uses, &s); len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestVanishedVolumeIsAnError(t *testing.T) {
+	why := reason.Public("waits for its volume data").As(reason.VolumeVanished)
+	task := swarm.Task{ServiceID: "db", Slot: 1, NodeID: "n1", DesiredState: swarm.TaskStateRunning}
+	task.Status = swarm.TaskStatus{State: swarm.TaskStatePreparing, Err: why.String()}
+	task.Labels = reason.Labeled(nil, why)
+	service := swarm.Service{ID: "db", ServiceStatus: &swarm.ServiceStatus{DesiredTasks: 1}}
+
+	got := serviceProblems(&Swarm{}, &service, []*swarm.Task{&task}, time.Time{})
+	const want = "runs 0 of 1 tasks: one waits for its volume data"
+	if len(got) != 1 || got[0].Severity != Error || got[0].Text != want {
+		t.Errorf("got %+v, want the error %q", got, want)
 	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/filters"
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
@@ -138,41 +137,16 @@ func volumeFilters(r *http.Request, known ...string) (filters.Args, error) {
 // service is scaled down or waits for the node. A volume belongs to any service that mounts it, regardless of who
 // created it. It returns "" if there is no such service.
 func volumeOwner(v state.View, n *state.Node, name string) string {
-	i := slices.IndexFunc(n.Volumes, func(x state.Volume) bool { return x.Name == name })
-	if i < 0 {
-		return ""
-	}
-	if creator := v.ServiceByName(n.Volumes[i].Service); creator != nil && !creator.PendingDelete {
-		if mountsVolume(creator, name) || mountsTemplate(creator) || state.IsKept(name) {
-			return creator.Spec.Name
-		}
-	}
-	for _, s := range v.Services() {
-		if mountsVolume(s, name) {
-			return s.Spec.Name
-		}
+	if users := state.NewVolumeUsers(v, n).Of(name); len(users) > 0 {
+		return users[0].Spec.Name
 	}
 	return ""
 }
 
 // mountsVolume reports whether a service mounts a volume of this name.
 func mountsVolume(s *state.Service, name string) bool {
-	return hasVolumeSource(s, func(source string) bool { return source == name })
-}
-
-// mountsTemplate reports whether a service mounts a volume whose name only its tasks know.
-func mountsTemplate(s *state.Service) bool {
-	return hasVolumeSource(s, func(source string) bool { return strings.Contains(source, "{{") })
-}
-
-func hasVolumeSource(s *state.Service, matches func(source string) bool) bool {
-	c := s.Spec.TaskTemplate.ContainerSpec
-	if s.PendingDelete || c == nil {
-		return false
-	}
-	return slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool {
-		return m.Type == mount.TypeVolume && matches(m.Source)
-	})
+	isIn := func(d state.Data) bool { return d.Volume == name }
+	return !s.PendingDelete && slices.ContainsFunc(state.DataOf(&s.Spec, nil), isIn)
 }
 
 func (r request) listSwarmVolumes() (any, error) {
@@ -283,6 +257,9 @@ func (r request) removeSwarmVolume() (any, error) {
 	if cluster, err := FindClusterVolume(r.view, name); len(on) == 0 && err == nil && names == nil {
 		return nil, r.RemoveClusterVolume(cluster.ID, force)
 	}
+	if len(on) == 0 && r.giveUpVanished(nodes, name) {
+		return nil, nil
+	}
 	if s := r.view.VolumeSetOf(name); s != nil && s.Change != nil {
 		return nil, apierr.Conflict("a %s of volume %s is in progress: wait for it to finish", s.Change.Kind, name)
 	} else if s != nil && len(on) == 0 && names == nil {
@@ -303,6 +280,20 @@ func (r request) removeSwarmVolume() (any, error) {
 			name, len(on), strings.Join(on, ", "))
 	}
 	return nil, r.removeNodeVolume(list.Volumes[0], force)
+}
+
+// giveUpVanished lets tasks start without a volume that nodes report, although their engines do not have it. It reports
+// whether a node had such a volume. One with snapshots is left to giveUpVolume.
+func (r request) giveUpVanished(nodes []*state.Node, name string) bool {
+	if s := r.view.VolumeSetOf(name); s != nil && (s.HasSnapshots() || s.Change != nil) {
+		return false
+	}
+
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *state.Node) bool { return n.Volume(name) == nil })
+	_, failed := queryNodes(r.Context(), r.cluster, nodes, func(*state.Node) state.VolumeRequest {
+		return state.VolumeRequest{Do: state.VolumesRemove, Name: name}
+	})
+	return len(failed) < len(nodes)
 }
 
 func (r request) removeNodeVolume(x ownapi.SwarmVolume, force bool) error {
@@ -349,14 +340,9 @@ func (r request) pruneSwarmVolumes() (any, error) {
 	labels := map[string][]string{"label": f.Get("label"), "label!": f.Get("label!")}
 	out, _ := queryNodes(r.Context(), r.cluster, nodes, func(n *state.Node) state.VolumeRequest {
 		req := state.VolumeRequest{Do: state.VolumesPrune, All: all, Filters: labels}
-		if !all {
-			return req
-		}
-		req.Keep = setVolumes(r.view, n.ID)
-		for _, x := range n.Volumes {
-			if volumeOwner(r.view, n, x.Name) != "" && !slices.Contains(req.Keep, x.Name) {
-				req.Keep = append(req.Keep, x.Name)
-			}
+		req.Keep = state.NeededVolumes(r.view, n)
+		if !all { // the node then removes a kept volume only if it finds it unchanged
+			req.Keep = slices.DeleteFunc(req.Keep, state.IsKept)
 		}
 		return req
 	})

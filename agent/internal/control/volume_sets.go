@@ -251,22 +251,6 @@ func (r request) adoptVolume(n *state.Node, name string) error {
 	})
 }
 
-// setVolumes returns the volumes that a prune on a node must keep: those of all volume sets, and the forks (the data of
-// a replaced holder) on that node. It does not rely on the node's report, which lacks a volume that has just arrived.
-func setVolumes(v state.View, node string) (names []string) {
-	for _, s := range v.VolumeSets() {
-		if !s.InPlace || slices.Contains(s.Nodes(), node) {
-			names = append(names, s.Volumes...)
-		}
-		for _, f := range s.Forks {
-			if f.Node == node {
-				names = append(names, f.Volume)
-			}
-		}
-	}
-	return names
-}
-
 // withSets fills in Set for each volume that is on its set's holder. With missing, it also adds the volumes that exist
 // only as snapshots. A path of a machine is no volume, and is never listed.
 func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.SwarmVolume {

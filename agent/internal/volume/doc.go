@@ -26,6 +26,9 @@
 //	former holder   removes volumes that were moved. After a failover it keeps them as forks (holder.go), unless
 //	                they equal the final snapshot (unchanged.go).
 //
+// The Ledger (ledger.go) covers all volumes with data, with or without a set. It keeps tasks from starting on a new,
+// empty volume in place of one that has vanished, and tells a prune what to keep (ledger_needs.go).
+//
 // The node reports a job's failures to the leader, so that they appear in `status` (report.go).
 //
 // The Fence (fence.go) is separate, because the data plane consults it for each packet, and because it keeps running in

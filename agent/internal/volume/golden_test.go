@@ -8,4 +8,5 @@ import (
 
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "contact", goldentest.JSON[contact]())
+	goldentest.Check(t, "ledger", goldentest.JSON[storedLedger]())
 }
