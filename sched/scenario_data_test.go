@@ -23,7 +23,7 @@ func (s *scenario) dataCommand(f []string) string {
 		})
 	case "write": // write NODE NAME: a task has changed the volume
 		s.changeNode(f[1], func(n *state.Node) { n.Volume(f[2]).Unchanged = false })
-	case "keep": // keep NODE SERVICE.SLOT [provisional|unused] [PATH]: the node reports a kept volume, by default at /data
+	case "keep": // keep NODE SERVICE.SLOT [provisional|unused] [PATH]: the node reports a kept volume
 		service, slot, _ := strings.Cut(f[2], ".")
 		p := state.DataPath{Kind: state.PathKept, Path: "/data", Service: service, Volume: f[2] + ".unnamed-00000000"}
 		p.Slot, _ = strconv.Atoi(slot)

@@ -122,7 +122,7 @@ func (l *load) validateService(key string, spec swarm.ServiceSpec) {
 	if l.Rules == nil {
 		return
 	}
-	spec = withIDs(spec)
+	spec = keepingUnnamed(withIDs(spec))
 	if l.Rules.Service(asNewService(spec)) == nil {
 		return // the managers check it again, when it is known whether the service is new
 	}
@@ -154,6 +154,15 @@ func (l *load) validateService(key string, spec swarm.ServiceSpec) {
 // label to the services that it creates.
 func asNewService(spec swarm.ServiceSpec) swarm.ServiceSpec {
 	labels := map[string]string{state.LabelVolumePlacement: state.VolumesShared}
+	maps.Copy(labels, spec.Labels)
+	spec.Labels = labels
+	return spec
+}
+
+// keepingUnnamed returns a spec that keeps its unnamed volumes, unless the files say otherwise. A deploy gives its
+// services that label, and so they can have copies without a named volume.
+func keepingUnnamed(spec swarm.ServiceSpec) swarm.ServiceSpec {
+	labels := map[string]string{state.LabelKeepUnnamed: "true"}
 	maps.Copy(labels, spec.Labels)
 	spec.Labels = labels
 	return spec

@@ -182,7 +182,7 @@ sched: internal/ownapi/allowlist internal/cron internal/oversize raft/state sche
     sched/volumeset internal/enginegap
 sched/assign: raft/state internal/stackvolume
 sched/internal/placement: raft/state
-sched/volumeset: internal/defaults raft/state
+sched/volumeset: internal/database internal/defaults raft/state
 secrets:
 secrets/durable:
 

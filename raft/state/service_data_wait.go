@@ -54,8 +54,8 @@ func NeededUnnamed(spec *swarm.ServiceSpec, n *Node) (needed []Data) {
 	}
 
 	return slices.DeleteFunc(DataOf(spec, n.Paths), func(d Data) bool {
-		isInUse := slices.Contains(n.Records, DataRecord{Service: spec.Name, Slot: d.Slot, Kind: PathKept, Name: d.Target})
-		return d.Kind != DataUnnamed || !isInUse
+		inUse := DataRecord{Service: spec.Name, Slot: d.Slot, Kind: PathKept, Name: d.Target}
+		return d.Kind != DataUnnamed || !slices.Contains(n.Records, inUse)
 	})
 }
 

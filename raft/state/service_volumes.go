@@ -132,7 +132,8 @@ func LostWith(v View, nodeID string, now time.Time) []LostVolume {
 			set := v.VolumeSetOf(d.Volume)
 			hasLeft := set != nil && set.Holder != nodeID
 			if x := n.Volume(d.Volume); x != nil && !hasLeft && !s.PendingDelete {
-				kept := Volume{Name: x.Name, Service: s.Spec.Name, Slot: d.Slot, Created: x.Created, Stack: x.Stack, ID: x.ID}
+				kept := *x
+				kept.Service, kept.Slot = s.Spec.Name, d.Slot
 				lost = append(lost, LostVolume{Volume: kept, Node: n.Name(), Removed: now})
 			}
 		}

@@ -25,7 +25,8 @@ func (p *Planner) setToMove(volume string) (s *state.VolumeSet, isNew bool, _ er
 		}
 
 		isNew = true
-		if s = p.keptSet(on[0], volume); s == nil {
+		s = p.keptSet(on[0], volume)
+		if s == nil {
 			return p.namedSetToMove(on[0], volume)
 		}
 	}

@@ -31,7 +31,7 @@ func (p *Planner) findPassive(s *state.VolumeSet) {
 		v := holder.Volume(name)
 		isWritable := slices.ContainsFunc(p.places[name], func(at *place) bool { return at.writes(name) })
 		isWritable = isWritable || isKeptData(holder, name)
-		isPassive := !isWritable || (v != nil && v.Unchanged) || p.isBesideDatabase(s, name)
+		isPassive := !isWritable || (v != nil && v.Unchanged) || p.isBesideDatabase(name)
 		// A new holder reports every volume as changed, until a task has brought the seed to compare it with.
 		if !isPassive && slices.Contains(before, name) && !p.runsWith(name, holder) {
 			isPassive, p.plan.Tasks = true, true
@@ -42,22 +42,12 @@ func (p *Planner) findPassive(s *state.VolumeSet) {
 	}
 }
 
-// isBesideDatabase reports whether a volume is one of several in which a PostgreSQL server may keep its files: its
-// kept volumes, and the mounts that they cover or lie beside. The server uses one, and the others must not stop its
-// WAL.
-func (p *Planner) isBesideDatabase(s *state.VolumeSet, volume string) bool {
-	isOtherWriter := func(at *place) bool {
-		data := state.DataOf(&at.service.Spec, nil)
-		isForDatabase := func(d state.Data) bool { return d.Volume == volume && database.IsDataDir(d.Target) }
-		hasKept := len(s.KeptOf(&state.Task{ServiceName: at.service.Spec.Name, Slot: at.slot})) > 0
-
-		if state.IsKept(volume) {
-			mountsDataDir := slices.ContainsFunc(data, func(d state.Data) bool { return database.IsDataDir(d.Target) })
-			return !mountsDataDir && !database.IsPostgres(at.service.Spec.TaskTemplate.ContainerSpec.Image)
-		}
-		return at.writes(volume) && (!hasKept || !slices.ContainsFunc(data, isForDatabase))
-	}
-	return len(p.places[volume]) > 0 && !slices.ContainsFunc(p.places[volume], isOtherWriter)
+// isBesideDatabase reports whether a volume is kept for a PostgreSQL server. Unless it has the database, whatever else
+// the server leaves there must not stop its WAL.
+func (p *Planner) isBesideDatabase(volume string) bool {
+	return state.IsKept(volume) && slices.ContainsFunc(p.places[volume], func(at *place) bool {
+		return database.IsPostgres(at.service.Spec.TaskTemplate.ContainerSpec.Image)
+	})
 }
 
 // isKeptData reports whether a slot keeps a node's volume for more than a cache. A new holder may not have said yet.

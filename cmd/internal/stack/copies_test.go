@@ -8,7 +8,7 @@ var copyRefusals = []struct{ refusal, line, says string }{
 	{"invalid %w", `    x-copies: many`, "is not a number"},
 	{"invalid label %s: %w", `    x-copies: {keep: all}`, "is not a retention"},
 	{"unknown label %s: for volumes", `    deploy: {labels: {meshswarm.volumes.copy: "1"}}`, ".copies"},
-	{"the service asks for copies", `    x-copies: 1`, ""},
+	{"the service asks for copies", "    x-copies: 1\n    volumes: [\"/srv/data:/data\"]", ""},
 	{"a global service cannot have copies", "    x-copies: 1\n    deploy: {mode: global}" + withVolume, ""},
 	{
 		"label %s lets a task start",

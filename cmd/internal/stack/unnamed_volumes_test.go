@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/specs"
 	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -118,5 +119,16 @@ func TestReplicasShareReplicatedVolume(t *testing.T) {
 	plan.applyDefaults()
 	if !state.SharesVolumes(&plan.stack.Services[0].Spec) {
 		t.Error("each replica gets its own volume")
+	}
+}
+
+// Its image may declare a VOLUME, which only the nodes know.
+func TestCopiesNeedNoNamedVolume(t *testing.T) {
+	const files = "a: {image: postgres, x-copies: 1, volumes: ['/srv/init:/docker-entrypoint-initdb.d']}"
+	plan := planWithPaths(t, files, "")
+	plan.decideDefaults()
+	plan.applyDefaults()
+	if err := (specs.Rules{}).Service(plan.stack.Services[0].Spec); err != nil {
+		t.Error(err)
 	}
 }

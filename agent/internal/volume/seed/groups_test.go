@@ -169,6 +169,19 @@ func TestUploadsDoNotHideOtherChanges(t *testing.T) {
 	}
 }
 
+// PostgreSQL's entry script creates its data directory before it refuses a wrong mount.
+func TestEmptyDirectoriesAreNoFiles(t *testing.T) {
+	for files, want := range map[string]int{"18/docker/": 0, "18/docker/PG_VERSION=t": 1} {
+		v := newVolume(t, memoryDir(t))
+		v.become(parse(files))
+
+		changes, err := Comparison{OnlyFiles: true, Limit: 5}.InDirectory(v.dir)
+		if err != nil || len(changes) != want {
+			t.Errorf("the changes in %s are %q (%v), want %d", files, changes, err, want)
+		}
+	}
+}
+
 // The plan of a deploy names exactly the files that its update then changes.
 func TestUpdateFollowsPlan(t *testing.T) {
 	names := rapid.SampledFrom([]string{
