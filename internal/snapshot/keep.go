@@ -122,7 +122,8 @@ func (r Retention) Wants(own, offered []Header) (wanted []Header) {
 		return r.Keep.retained(slices.SortedFunc(slices.Values(slices.Concat(own, more)), NewestFirst), r.Now)
 	}
 	before, withAll := retainedWith(), retainedWith(offered...)
-	maps.Copy(withAll, r.forSpans(slices.SortedFunc(slices.Values(slices.Concat(own, offered)), NewestFirst), walMap{}))
+	all := slices.SortedFunc(slices.Values(slices.Concat(own, offered)), NewestFirst)
+	maps.Copy(withAll, r.forSpans(all, walMap{}, r.Now.Add(-r.Keep.promise())))
 	displaces := func(h Header) bool {
 		after := retainedWith(append(slices.Clone(wanted), h)...)
 		return slices.ContainsFunc(own[:len(own)-1], func(o Header) bool { return before[o.ID] && !after[o.ID] })

@@ -40,19 +40,18 @@ func Bounds(headers []Header, i int) bool {
 	return rested != h.RestsUntil(&headers[i-1]) && hasRun(headers)
 }
 
-// forSpans returns the IDs of the snapshots that the promised spans need. With the zero walMap it knows of no holes in
-// the WAL, and of no sizes.
-func (r Retention) forSpans(headers []Header, m walMap) map[string]bool {
+// forSpans returns the IDs of the snapshots that the spans since a time need. With the zero walMap it knows of no holes
+// in the WAL, and of no sizes.
+func (r Retention) forSpans(headers []Header, m walMap, since time.Time) map[string]bool {
 	ids := map[string]bool{}
 	if r.Keep.promise() == 0 || !hasRun(headers) {
 		return ids
 	}
-	since := r.Now.Add(-r.Keep.promise())
 	var needed []string
 	var base *Header // the last needed snapshot with a run
 	for i := len(headers) - 1; i >= 0; i-- {
 		h, next := &headers[i], &headers[max(i-1, 0)]
-		if next.Time.Before(since) {
+		if r.isBefore(headers, max(i-1, 0), since) {
 			continue
 		}
 		if h.WAL == nil {
@@ -124,8 +123,9 @@ func (r Retention) neededWAL(m walMap, kept []Header, tight bool) (needed map[st
 	for _, start := range r.Unsent {
 		add(start.Run, start.Index)
 	}
+	oldest := r.walHorizon(kept, m, walAge)
 	for i := 1; i < len(kept); i++ {
-		isTooOld := r.Now.Sub(kept[i-1].Time) > walAge // its WAL ends about where the next snapshot begins
+		isTooOld := r.isBefore(kept, i-1, oldest) // its WAL ends about where the next snapshot begins
 		if h := kept[i].WAL; isTooOld || (h != nil && !add(h.Run, h.Index)) {
 			return needed, kept[i:]
 		}
@@ -136,7 +136,8 @@ func (r Retention) neededWAL(m walMap, kept []Header, tight bool) (needed map[st
 // plan returns the snapshots that stay, and neededWAL for them. A snapshot that only a span needs goes with its WAL.
 func (r Retention) plan(headers []Header, m walMap, tight bool) (kept []Header, needed map[string]int64) {
 	headers = slices.DeleteFunc(slices.Clone(headers), func(h Header) bool { return r.drops(headers, h) })
-	counted, forSpans := r.Keep.retained(headers, r.Now), r.forSpans(headers, m)
+	counted := r.Keep.retained(headers, r.Now)
+	forSpans := r.forSpans(headers, m, r.walHorizon(headers, m, r.Keep.promise()))
 	for _, id := range r.Spared {
 		counted[id] = true
 	}

@@ -111,9 +111,13 @@ func TestRetentionKeepsSpans(t *testing.T) {
 		}
 		wantSpans(t, p.holder, want)
 		if text == "" {
-			p.now = p.now.Add(walAge + time.Hour)
+			p.start.Run, p.start.Index = NewRun(), 0
+			p.snapshot(1, p.start)
+			for range walAge/time.Hour + 1 {
+				p.after(time.Hour, 100)
+			}
 			prune()
-			wantSpans(t, p.holder, "16-20 36-40") // the object that was written last stays
+			wantSpans(t, p.holder, "37-40 41-2981")
 		}
 	}
 }

@@ -262,10 +262,10 @@ func TestWALOfAnotherHolder(t *testing.T) {
 func TestWALRetention(t *testing.T) {
 	p := newPostgres(t, newDir(t))
 	var headers []Header
-	for range 5 { // almost a day each, with two files
+	for range 5 { // almost a day each, with a file for each hour
 		headers = append(headers, p.snapshot(1, p.start))
-		for range 2 {
-			p.now = p.now.Add(11 * time.Hour)
+		for range 22 {
+			p.now = p.now.Add(time.Hour)
 			p.write(noise(1, 100))
 		}
 	}
@@ -273,7 +273,7 @@ func TestWALRetention(t *testing.T) {
 		check(t, p.holder.Prune(t.Context(), Retention{Keep: Keep{Last: keep}, Epoch: 1, Now: now}))
 		points, err := Reaches(t.Context(), p.holder, headers, time.Time{})
 		check(t, err)
-		if files := walFiles(t, p.holder); len(files) != 2*len(points) {
+		if files := walFiles(t, p.holder); len(files) != 22*len(points) {
 			t.Errorf("%d files for %d snapshots", len(files), len(points))
 		}
 		return len(points)

@@ -19,6 +19,10 @@ var walEvery = time.Second
 // walIdleEvery is how often a run records that there is no new WAL, so that a copy knows how old it is.
 const walIdleEvery = 10 * time.Second
 
+// maxClockStep is how far the clock may be set back within a run. The times of a run never go back, so after a larger
+// correction only a new run gets the right ones.
+const maxClockStep = time.Minute
+
 // walBackoff is for a WAL that cannot be followed. Each attempt starts a container.
 var walBackoff = ctxtime.Backoff{First: minRetry, Max: 10 * time.Minute}
 
@@ -148,6 +152,9 @@ func (f *walFollower) directories() ([]string, error) {
 
 // read stores the next batch.
 func (f *walFollower) read(ctx context.Context, dirs []string) (more bool, err error) {
+	if f.run.live() && time.Until(f.run.read) > maxClockStep {
+		f.close()
+	}
 	if f.reader == nil {
 		if f.reader, err = f.disk(f.v).OpenWAL(ctx, f.v.Volumes); err != nil {
 			return false, err

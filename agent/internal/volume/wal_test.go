@@ -138,6 +138,34 @@ func TestWALReplacesSnapshots(t *testing.T) {
 	})
 }
 
+// The clock was ahead, and has been corrected. The run would go on with the wrong time.
+func TestCorrectedClockBeginsRun(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy = state.CopyPolicy{} })
+	n := w.nodes["self"]
+	f := &walFollower{v: &state.VolumeSet{ID: "s"}}
+	defer f.close()
+	polltest.Until(t, "the node's set", func() bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		f.set = n.sets["s"]
+		return f.set != nil
+	})
+
+	read := func() walRun {
+		if _, err := f.read(t.Context(), []string{"data-1"}); err != nil {
+			t.Fatal(err)
+		}
+		return f.run
+	}
+
+	first := read()
+	f.run.read = f.run.read.AddDate(0, 0, 100)
+	if next := read(); next.Run == first.Run || next.read.After(time.Now()) {
+		t.Errorf("run %s was followed by %s, read at %v, want a new run with the right time", first.Run, next.Run,
+			next.read)
+	}
+}
+
 func TestSnapshotsGoOnWithoutWAL(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode   state.WALMode
