@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -85,6 +86,9 @@ func (r *raftRecovery) reinitialize(loss onLoss) error {
 		}
 		batch.Ops = append(batch.Ops, record)
 	}
+	if former > 0 {
+		batch.Ops = withForcedGeneration(found.Store.View(), batch.Ops)
+	}
 	if err := found.Store.Apply(raft.NextEpoch(found.Store.Index()), batch); err != nil {
 		return fmt.Errorf("begin a new cluster: %w", err)
 	}
@@ -144,4 +148,24 @@ func soleManager(v state.View, id, addr string) (former int, b state.Batch) {
 		b.Ops = append(b.Ops, state.Op{Action: state.Update, Object: s.AfterRecovery(), Expected: s.Modified})
 	}
 	return former, b
+}
+
+// withForcedGeneration adds a new generation to the changes of a forced new cluster. It keeps the former managers out
+// of the off-site stores if they continue the old swarm.
+func withForcedGeneration(v state.View, ops []state.Op) []state.Op {
+	c := v.Cluster()
+	if c == nil || (c.Generation() == "" && !feature.Generations.At(v.Level())) {
+		return ops
+	}
+
+	for _, op := range ops {
+		if changed, isCluster := op.Object.(*state.Cluster); isCluster {
+			changed.ForceGeneration()
+			return ops
+		}
+	}
+
+	next := c.Clone()
+	next.ForceGeneration()
+	return append(ops, state.Op{Action: state.Update, Object: next, Expected: c.Modified, SpecChange: true})
 }

@@ -104,7 +104,9 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store, stor
 	const anywhere = "127.0.0.1:2377" // the first start replaces it by its own
 	_, batch := soleManager(store.View(), nodeID, anywhere)
 	mark := labelCluster(c, state.LabelRestored, batch.Time.UTC().Format(time.RFC3339Nano))
-	backups := mark.Object.(*state.Cluster).Backups
+	restored := mark.Object.(*state.Cluster)
+	restored.BeginGeneration("", batch.Time)
+	backups := restored.Backups
 	if storeFile != nil && backups != nil && (backups.Volumes || backups.Images) {
 		backups.Store = storeFile
 	}

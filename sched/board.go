@@ -242,6 +242,11 @@ func (b *board) setCluster(c *state.Cluster) {
 	if b.cluster != nil && !slices.Equal(b.cluster.LostVolumes, c.LostVolumes) {
 		b.toPlace.retryAll = true
 	}
+	if b.cluster.IsOnHold() != c.IsOnHold() {
+		for id := range b.services {
+			b.touch(id)
+		}
+	}
 	b.cluster = c
 	b.data.SetCluster(c)
 	b.toAllocate.retryAll = true

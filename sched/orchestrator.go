@@ -75,6 +75,9 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	}
 	m := s.service.Mode()
 	scheduled := state.Scheduled(&s.service.Spec)
+	if scheduled && o.runs.isInherited(s) {
+		return
+	}
 	places := slices.DeleteFunc(o.assessor.placesToCheck(s), func(p state.Place) bool { return p == state.HookPlace })
 	clear(s.recent)
 	switch {

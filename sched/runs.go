@@ -43,7 +43,11 @@ func (r *runs) step(s *serviceInfo) {
 	sureAt := b.since.Add(reportsDue)
 	var due time.Time
 	hasReports := !sureAt.After(b.now)
-	c.Runs, due = job.Advance(c.Runs, b.now, hasReports)
+	if b.cluster.IsOnHold() {
+		c.Runs.Next = time.Time{}
+	} else {
+		c.Runs, due = job.Advance(c.Runs, b.now, hasReports)
+	}
 	if !due.IsZero() {
 		c.StartRun(due, b.now)
 	}
@@ -57,6 +61,14 @@ func (r *runs) step(s *serviceInfo) {
 		r.draft.together()
 		r.draft.put(&c)
 	}
+}
+
+// isInherited reports whether a job's current run is from the backup of a swarm that is on hold. Such a run gets no new
+// tasks, because a drill would repeat it. It is not ended either, because its node may return with it.
+func (r *runs) isInherited(s *serviceInfo) bool {
+	restored, _ := r.b.cluster.Restored()
+	run := s.service.Runs.Current
+	return r.b.cluster.IsOnHold() && run.Exists() && run.Started.Before(restored)
 }
 
 // watch ends the current run when it has no tasks left, and stops it at its time limit.

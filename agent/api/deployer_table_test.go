@@ -129,6 +129,7 @@ GET /meshswarm/volumes/<volume>/set  POST /meshswarm/volumes/<volume>/move  DELE
 POST /meshswarm/volumes/<volume>/failover  POST /meshswarm/volumes/<volume>/restore
 POST /meshswarm/volumes/<volume>/snapshots  DELETE /meshswarm/volumes/<volume>/snapshots
 POST /meshswarm/backups  DELETE /meshswarm/backups  POST /meshswarm/backups/verify  POST /meshswarm/backups/schedule
+POST /meshswarm/backups/take-over
 POST /meshswarm/secrets/<secret>/rotate  POST /meshswarm/configs/<config>/rotate
 POST /meshswarm/networks/<network>/share  POST /meshswarm/secrets/<secret>/share  POST /meshswarm/configs/<config>/share
 GET /meshswarm/webhooks  POST /meshswarm/webhooks/create  POST /meshswarm/webhooks/ops/test

@@ -167,6 +167,7 @@ func TestOwnClientRequests(t *testing.T) {
 		`POST /backups {"Store":"","Key":null}`:     func() { c.KeepBackups(ctx, ownapi.BackupSetting{}) },
 		"DELETE /backups":                           func() { c.StopBackups(ctx) },
 		"POST /backups/verify":                      func() { c.VerifyBackups(ctx, func(string) {}) },
+		`POST /backups/take-over`:                   func() { c.TakeOver(ctx) },
 		`POST /backups/schedule {"Every":0}`:        func() { c.ScheduleVerification(ctx, 0) },
 		"POST /volumes/v/spare?id=i":                func() { c.SpareSnapshot(ctx, "v", "i") },
 

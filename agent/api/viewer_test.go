@@ -128,7 +128,7 @@ GET /meshswarm/snapshots  POST /meshswarm/volumes/data/snapshot  POST /meshswarm
 GET /meshswarm/volumes/data/set  POST /meshswarm/volumes/data/move  DELETE /meshswarm/volumes/data/move
 POST /meshswarm/volumes/data/failover  POST /meshswarm/volumes/data/restore  POST /meshswarm/volumes/data/snapshots
 DELETE /meshswarm/volumes/data/snapshots  POST /meshswarm/backups  DELETE /meshswarm/backups
-POST /meshswarm/backups/verify  POST /meshswarm/backups/schedule
+POST /meshswarm/backups/verify  POST /meshswarm/backups/schedule  POST /meshswarm/backups/take-over
 POST /meshswarm/networks/net/share  POST /meshswarm/secrets/pw/share  POST /meshswarm/configs/conf/share
 GET /meshswarm/secrets/pw/files  POST /meshswarm/secrets/pw/files
 POST /meshswarm/secrets/pw/compare  POST /meshswarm/secrets/pw/rotate  POST /meshswarm/configs/conf/rotate

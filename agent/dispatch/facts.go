@@ -237,7 +237,7 @@ func endDrill(c *state.Cluster, n *state.Node) []state.Op {
 		return nil
 	}
 	next := c.Clone()
-	delete(next.Spec.Labels, state.LabelRestored)
+	next.EndRestore()
 	return []state.Op{{Action: state.Update, Object: next, Expected: c.Modified, SpecChange: true}}
 }
 

@@ -90,7 +90,7 @@ func grantFor(v state.View, s *state.VolumeSet) ([]byte, error) {
 	} else {
 		return nil, rpc.ErrNotFound.With("there is no secret %s", s.Policy.OffSite)
 	}
-	store, err := snapshot.ParseOffSite(file)
+	store, err := snapshot.ParseOffSiteOf(file, v.Cluster().ID, v.Cluster().Generation())
 	if err != nil {
 		return nil, rpc.ErrNotFound.With("secret %s describes no store: %v", s.Policy.OffSite, err)
 	}

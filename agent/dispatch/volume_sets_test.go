@@ -20,9 +20,9 @@ import (
 const storeFile = snapshottest.Key + "directory=/backups"
 
 // grantOf returns a set's credentials for that store.
-func grantOf(t *testing.T, set string, keying snapshot.Keying) []byte {
+func grantOf(t *testing.T, c *state.Cluster, set string, keying snapshot.Keying) []byte {
 	t.Helper()
-	store, err := snapshot.ParseOffSite([]byte(storeFile))
+	store, err := snapshot.ParseOffSiteOf([]byte(storeFile), c.ID, c.Generation())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestVolumeSets(t *testing.T) {
 	polltest.Until(t, "the set on both nodes", func() bool { return len(sets(holder)) == 1 && len(sets(keeper)) == 1 })
 
 	request := ContentRequest{Kind: state.KindVolumeSet, ID: "set"}
-	grant := grantOf(t, "set", snapshot.SharedKey)
+	grant := grantOf(t, f.store.View().Cluster(), "set", snapshot.SharedKey)
 	if c, err := holder.client.Content(t.Context(), request); err != nil || !bytes.Equal(c.Data, grant) {
 		t.Errorf("the holder: %q, %v", c.Data, err)
 	}
@@ -112,7 +112,7 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 		c, _ := holder.client.Content(t.Context(), ContentRequest{Kind: state.KindVolumeSet, ID: "set"})
 		return string(c.Data)
 	}
-	grant := grantOf(t, "set", snapshot.SharedKey)
+	grant := grantOf(t, f.store.View().Cluster(), "set", snapshot.SharedKey)
 	joined := f.store.View().Node("n1").CreatedAt
 	restoredAt(joined)
 	if ops := endDrill(f.store.View().Cluster(), f.store.View().Node("n1")); len(ops) > 0 ||
@@ -121,20 +121,25 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 	}
 	restoredAt(joined.Add(time.Second))
 	change(f, f.store.View().Node("n1").Clone(), func(n *state.Node) { n.Status.State = swarm.NodeStateUnknown })
-	polltest.Until(t, "the store for writing", func() bool { return granted() == string(grant) })
+	polltest.Until(t, "the store for writing, by a new generation", func() bool {
+		c := f.store.View().Cluster()
+		return c.Generation() != "" && granted() == string(grantOf(t, c, "set", snapshot.SharedKey))
+	})
 }
 
 // A holder never gets the user's key.
 func TestGrantedOffSite(t *testing.T) {
 	t.Parallel()
 	file := []byte(storeFile)
-	swarmStore, ownKey := state.CopyPolicy{OffSite: state.SwarmStore}, grantOf(t, "s", snapshot.OwnKey)
+	cluster, swarmStore := &state.Cluster{ID: "swarm"}, state.CopyPolicy{OffSite: state.SwarmStore}
+	sharedKey := grantOf(t, cluster, "s", snapshot.SharedKey)
+	ownKey := grantOf(t, cluster, "s", snapshot.OwnKey)
 	for name, c := range map[string]struct {
 		volumes bool
 		set     state.VolumeSet
 		want    []byte
 	}{
-		"the shared key":    {false, state.VolumeSet{OffSiteSecret: "own"}, grantOf(t, "s", snapshot.SharedKey)},
+		"the shared key":    {false, state.VolumeSet{OffSiteSecret: "own"}, sharedKey},
 		"a new set":         {false, state.VolumeSet{OffSiteSecret: "own", OwnKey: true}, ownKey},
 		"the swarm's store": {true, state.VolumeSet{Policy: swarmStore, OwnKey: true}, ownKey},
 		"it has no volumes": {false, state.VolumeSet{Policy: swarmStore, OwnKey: true}, nil},

@@ -190,6 +190,7 @@ func (c *Collector) Stats() ownapi.Stats {
 	stats.TroubledRecords = control.TroubledRecords(v)
 	restored, isReadOnly := v.Cluster().Restored()
 	stats.Restored, stats.StoresWritable = restored, !isReadOnly
+	stats.OnHold = v.Cluster().IsOnHold()
 	return stats
 }
 

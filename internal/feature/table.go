@@ -6,6 +6,7 @@ const nextRelease = "0.7"
 // table has a row for each feature of the unreleased level. A release raises state.Oldest, and its rows are deleted
 // together with the branches that ask for them. A row that other code asks for is a variable.
 var table = []*Feature{
+	Generations,
 	InPlaceBackups,
 	UnnamedCopies,
 	InheritedHostnames,
@@ -28,6 +29,10 @@ var UpdateSnapshots = &Feature{
 	level: 7, name: "the choice to update without a snapshot", Labels: []string{"meshswarm.update.snapshot"},
 	instead: "leave it out, because updates go on without one until then",
 }
+
+// Generations lets a swarm that was never restored write its backups under names that the last release takes for
+// another swarm's. A restored swarm does so at any level, because its predecessor may return.
+var Generations = &Feature{level: 7, name: "a new generation of backups"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

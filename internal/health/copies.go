@@ -198,6 +198,7 @@ func (c *setCheck) copies() {
 		}
 		switch age := c.age(x.UpTo(c.now)); {
 		case c.HasFinal(id) && len(c.Users) == 0: // no further snapshot is due
+		case isAboutOwner(c.Reasons, x.Err): // see ownerProblems
 		case advisesTakeOver(c.Reasons, x.Err):
 			c.add(Warning, id, takeOver, "cannot be copied to %s: %s", c.name(id), x.Err)
 		case x.Err != "":

@@ -221,7 +221,7 @@ func backupProblems(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []Pro
 		slices.ContainsFunc(stats.VolumeSets, func(s *state.VolumeSet) bool { return s.Replicated() }):
 		p.Severity, p.Text = Info, "replicates volumes, but its services and secrets are stored on one manager only: "+
 			"back them up off-site with `meshswarm backup --outside FILE`"
-	case b == nil || b.Err == "":
+	case b == nil || b.Err == "" || isAboutOwner(b.Reasons, b.Err):
 		return nil
 	case advisesTakeOver(b.Reasons, b.Err): // Last is of the backup before the one that was restored
 		p.Severity, p.Text, p.Command = Warning, "cannot write its off-site backup: "+b.Err, takeOver

@@ -68,3 +68,37 @@ func withoutFollowedAdvice(stats ownapi.Stats) ownapi.Stats {
 	}
 	return stats
 }
+
+// isAboutOwner reports whether a stored error says that another swarm with this one's ID uses an off-site store.
+func isAboutOwner(reasons reason.Table, err string) bool {
+	code := reasons.Of(err).Code
+	return code == reason.StoreReplaced || code == reason.ForeignBackup
+}
+
+// ownerProblems reports a swarm that has not taken its predecessor's place yet, or has lost its own to another.
+func ownerProblems(stats ownapi.Stats) []Problem {
+	var codes []reason.Code
+	if b := stats.Backups; b != nil {
+		codes = append(codes, b.Reasons.Of(b.Err).Code)
+	}
+	for _, s := range stats.VolumeSets {
+		codes = append(codes, s.Reasons.Of(s.Copy(state.OffSite).Err).Code)
+	}
+
+	p := Problem{Severity: Error, Kind: KindSwarm, Topic: "owner", Command: takeOver}
+	switch {
+	case stats.OnHold:
+		p.Text = "was restored from a backup, and runs no cron jobs and sends no notifications: unless this is a " +
+			"drill, let it take over"
+	case slices.Contains(codes, reason.StoreReplaced):
+		p.Text = "was replaced by a swarm that was recovered from its backups, and backs up nothing any more: shut " +
+			"it down, or let it take over again, which ends the other swarm's backups"
+	case slices.Contains(codes, reason.ForeignBackup):
+		p.Severity = Warning
+		p.Text = "shares its off-site store with another swarm of the same ID, which a recovery would restore " +
+			"instead: let the swarm that you want to keep take over"
+	default:
+		return nil
+	}
+	return []Problem{p}
+}

@@ -61,7 +61,7 @@ agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets inte
 agent/internal/control: agent/access agent/internal/control/apierr agent/internal/control/validate
     agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
-    internal/defaults internal/oversize raft/state sched sched/volumeset internal/stackvolume
+    internal/defaults internal/oversize raft/state sched sched/volumeset internal/stackvolume internal/rehearsal
     agent/internal/control/backups internal/enginegap
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched

@@ -19,6 +19,9 @@ type BackupSetting struct {
 	Volumes *bool `json:"Volumes,omitempty"`
 	// Images is the same for the images that no registry has. By default, a new setup has them if it has volumes.
 	Images *bool `json:"Images,omitempty"`
+	// CheckPassphrase asks only for BackupOutcome.Former if the request would replace a Key. A leader of 0.6 ignores
+	// it.
+	CheckPassphrase bool `json:"CheckPassphrase,omitempty"`
 }
 
 // BackupOutcome is the response of POST /meshswarm/backups.
@@ -29,9 +32,12 @@ type BackupOutcome struct {
 	Images  bool `json:"Images,omitempty"`
 	// ReadOnly is set if the swarm was restored, and writes no backups yet.
 	ReadOnly bool `json:"ReadOnly,omitempty"`
-	// KeyChanged is set if the request has replaced the store's file by one with another key.
+	// Unchanged is set if CheckPassphrase has held the request back.
+	Unchanged bool `json:"Unchanged,omitempty"`
+	// KeyChanged is set if a leader of 0.6 has replaced the store's file by one with another key. Later ones refuse
+	// that.
 	KeyChanged bool `json:"KeyChanged,omitempty"`
-	// Former is a backup.Sample of the Key that the request has replaced.
+	// Former is a backup.Sample of the Key that the request replaces.
 	Former []byte `json:"Former,omitempty"`
 }
 
@@ -43,4 +49,19 @@ func (c Client) KeepBackups(ctx context.Context, s BackupSetting) (BackupOutcome
 // StopBackups turns off the swarm's off-site backups. The backups in the store stay.
 func (c Client) StopBackups(ctx context.Context) error {
 	return c.command(ctx, http.MethodDelete, PathBackups)
+}
+
+// PathTakeOver makes the swarm the owner of its off-site stores.
+const PathTakeOver = PathBackups + "/take-over"
+
+// TakeOverOutcome is the response of POST PathTakeOver.
+type TakeOverOutcome struct {
+	// Pending says why a store is not the swarm's yet, or lacks its first backup. The swarm keeps trying.
+	Pending string `json:"Pending,omitempty"`
+}
+
+// TakeOver ends the hold on a restored swarm, and makes it or a replaced swarm the owner of its off-site stores. It
+// changes nothing in a swarm that is their owner.
+func (c Client) TakeOver(ctx context.Context) (TakeOverOutcome, error) {
+	return call[TakeOverOutcome](ctx, c, http.MethodPost, PathTakeOver, nil)
 }

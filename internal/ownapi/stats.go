@@ -49,6 +49,8 @@ type Stats struct {
 	// node of its backup has returned. StoresWritable is set without that label.
 	Restored       time.Time `json:"Restored,omitzero"`
 	StoresWritable bool      `json:"StoresWritable,omitempty"`
+	// OnHold is state.Cluster.IsOnHold.
+	OnHold bool `json:"OnHold,omitempty"`
 	// Verification is absent until a recovery from those backups is rehearsed, or scheduled to be.
 	Verification state.Verification `json:"Verification,omitzero"`
 	// LostChanges is absent unless a repair has dropped changes, and no user has dismissed that.

@@ -89,6 +89,12 @@ const OtherData Code = "other-data"
 // StoreReadOnly is for an upload that a restored swarm holds back until it has taken its off-site stores over.
 const StoreReadOnly Code = "store-read-only"
 
+// StoreReplaced is for an upload to an off-site store that a later generation of the swarm has claimed.
+const StoreReplaced Code = "store-replaced"
+
+// ForeignBackup is for an off-site store whose newest backup is from another swarm with the same ID.
+const ForeignBackup Code = "foreign-backup"
+
 // The codes of the API's errors.
 const (
 	// NetworkExists refuses a network whose name is taken.

@@ -145,6 +145,9 @@ func (r *run) stopIfBusy(err error) {
 
 // checkState reads all backups of the swarm, and opens the newest that is intact. It reports whether there is one.
 func (r *run) checkState(ctx context.Context, p *ownapi.Part) (opened bool) {
+	if !r.checkOwner(ctx, p) {
+		return false
+	}
 	all, err := r.backups(ctx, p)
 	r.stopIfBusy(err)
 	if err != nil {

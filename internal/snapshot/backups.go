@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -14,38 +15,75 @@ import (
 
 // An off-site store also keeps backups of swarms. They are encrypted already, with a key that the store's file lacks.
 
-// keepBackups is their retention: a mistake may be noticed only after further backups.
-var keepBackups = Keep{Last: 5, Daily: 7}
-
 // maxBackup limits the size of a backup, which is held in memory and sent in one request.
 const maxBackup = 1 << 30
 
 // Backup is a backup of a swarm in an off-site store.
 type Backup struct {
-	// ID is the millisecond of Time, as a decimal number.
-	ID   string
+	// ID is a decimal number that orders the backups of a generation.
+	ID string
+	// Time is when it was made, by its writer's clock.
 	Time time.Time
 	// Swarm is equal for the backups of one swarm that have the same key.
 	Swarm string
-	size  int64
+	// Generation is that of its writer: see state.LabelGeneration.
+	Generation string
+
+	order, size int64
+	dating      dating
 }
 
-func (b Backup) name() string { return "backups/" + b.Swarm + "/" + b.ID }
+func (b Backup) dir() string { return owner{b.Swarm, b.Generation}.dir() }
 
-// Backups returns the backups of all swarms, the newest first.
-func (o *OffSite) Backups(ctx context.Context) ([]Backup, error) { return o.backups(ctx, "backups/") }
+func (b Backup) name() string { return "backups/" + b.dir() + "/" + b.ID }
 
-func (o *OffSite) backups(ctx context.Context, prefix string) (all []Backup, _ error) {
-	sizes, err := o.backend.list(ctx, prefix)
-	for name, size := range sizes {
-		b := Backup{ID: path.Base(name), Swarm: path.Base(path.Dir(name)), size: size}
-		if ms, err := strconv.ParseInt(b.ID, 10, 64); err == nil && b.name() == name && size <= maxBackup {
-			b.Time = time.UnixMilli(ms).UTC()
-			all = append(all, b)
-		}
+// Backups returns the backups of all swarms, the swarm with the newest one first. Each swarm's are in the order of
+// BackupsOf.
+func (o *OffSite) Backups(ctx context.Context) ([]Backup, error) {
+	all, err := o.backups(ctx, func(owner) bool { return true })
+
+	newest := map[string]time.Time{}
+	for _, b := range slices.Backward(all) {
+		newest[b.Swarm] = b.Time
 	}
-	slices.SortFunc(all, func(a, b Backup) int { return b.Time.Compare(a.Time) })
+	slices.SortStableFunc(all, func(a, b Backup) int { return newest[b.Swarm].Compare(newest[a.Swarm]) })
 	return all, err
+}
+
+// BackupsOf returns the backups of one swarm: the latest generation first, and within each the newest first.
+func (o *OffSite) BackupsOf(ctx context.Context, swarmID string) ([]Backup, error) {
+	swarm := o.swarmDir(swarmID)
+	return o.backups(ctx, func(w owner) bool { return w.Swarm == swarm })
+}
+
+func (o *OffSite) backups(ctx context.Context, isWanted func(owner) bool) (all []Backup, _ error) {
+	sizes, err := o.backend.list(ctx, "backups/")
+	if err != nil {
+		return nil, err
+	}
+
+	times := recordedTimes(sizes)
+	for name, size := range sizes {
+		w := ownerOfDir(path.Base(path.Dir(name)))
+		b := Backup{ID: path.Base(name), Swarm: w.Swarm, Generation: w.Generation, size: size}
+		b.order, err = strconv.ParseInt(b.ID, 10, 64)
+		if err != nil || b.name() != name || size > maxBackup || !isWanted(w) {
+			continue
+		}
+
+		b.Time = time.UnixMilli(b.order).UTC()
+		if recorded, ok := times[name]; ok {
+			b.Time = recorded
+			b.dating = byRecord
+		}
+		all = append(all, b)
+	}
+
+	slices.SortFunc(all, func(a, b Backup) int {
+		return cmp.Or(cmp.Compare(a.Swarm, b.Swarm), cmp.Compare(b.Generation, a.Generation),
+			cmp.Compare(b.order, a.order))
+	})
+	return all, o.readMissingTimes(ctx, all)
 }
 
 // SplitByKey divides backups into those that were made with the store's key, and the others. A swarm gets another
@@ -125,15 +163,20 @@ func (o *OffSite) putBackup(
 	if len(data) > maxBackup-1024 {
 		return fmt.Errorf("the backup is larger than %d MiB", maxBackup>>20)
 	}
-	b := Backup{Swarm: o.swarmDir(swarmID), Time: now}
-	older, err := o.backups(ctx, "backups/"+b.Swarm+"/")
+
+	writer := owner{o.swarmDir(swarmID), o.owner.Generation}
+	older, err := o.backups(ctx, func(w owner) bool { return w == writer })
 	if err != nil {
 		return err
 	}
-	if len(older) > 0 && b.Time.UnixMilli() <= older[0].Time.UnixMilli() { // another leader's clock was ahead
-		b.Time = older[0].Time.Add(time.Millisecond)
+
+	b := Backup{Swarm: writer.Swarm, Generation: writer.Generation, Time: now, order: now.UnixMilli()}
+	if len(older) > 0 && b.order <= older[0].order { // this clock is behind, or an earlier one was ahead
+		b.order = older[0].order + 1
+		b.dating = byRecord
 	}
-	b.ID = strconv.FormatInt(b.Time.UnixMilli(), 10)
+	b.ID = strconv.FormatInt(b.order, 10)
+
 	if images != nil {
 		if err := o.putImageList(ctx, b.imageList(), images); err != nil {
 			return err
@@ -142,17 +185,37 @@ func (o *OffSite) putBackup(
 	if err := o.backend.put(ctx, b.name(), o.sealer.seal(nil, data, b.name())); err != nil {
 		return err
 	}
-	headers := []Header{{ID: b.ID, Time: b.Time}}
-	for _, x := range older {
-		headers = append(headers, Header{ID: x.ID, Time: x.Time})
+	if b.dating == byRecord {
+		if err := o.recordTime(ctx, b); err != nil {
+			return err
+		}
 	}
-	retained := keepBackups.retained(headers, now)
-	for _, x := range older {
-		if !retained[x.ID] && x.ID != spared {
-			if err := o.backend.remove(ctx, x.name()); err != nil {
-				return err
-			}
+
+	retained := retainedBackups(append([]Backup{b}, older...), now)
+	retained[spared] = true
+	return o.pruneBackups(ctx, older, retained)
+}
+
+// pruneBackups removes the backups that are not retained, and spares later listings from reading the others.
+func (o *OffSite) pruneBackups(ctx context.Context, all []Backup, retained map[string]bool) (err error) {
+	for _, b := range all {
+		switch {
+		case !retained[b.ID]:
+			err = o.removeBackup(ctx, b)
+		case b.dating == byHeader:
+			err = o.recordTime(ctx, b)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func (o *OffSite) removeBackup(ctx context.Context, b Backup) error {
+	err := o.backend.remove(ctx, b.name())
+	if err == nil && b.dating == byRecord {
+		err = o.backend.remove(ctx, b.timeName())
+	}
+	return err
 }

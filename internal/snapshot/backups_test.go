@@ -26,7 +26,7 @@ func TestBackups(t *testing.T) {
 		check(t, err)
 		got = append(got, string(data))
 	}
-	const want = "[backup 7 backup 6 backup 5 backup 4 backup 3 backup 0 of another swarm]"
+	const want = "[backup 7 backup 6 backup 5 backup 4 backup 3 backup 1 backup 0 of another swarm]"
 	if fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
 	}

@@ -21,6 +21,10 @@ func Copy(ctx context.Context, dst *Repository, src Source, id string) (sent int
 		return 0, err
 	}
 	defer done()
+
+	if err := dst.checkOwner(ctx); err != nil {
+		return 0, err
+	}
 	return dst.receive(ctx, h, read, func(newest *Header) error {
 		if dst.isOffSite() && newest.Epoch > h.Epoch {
 			return fmt.Errorf("epoch %d: %w (epoch %d)", h.Epoch, ErrSuperseded, newest.Epoch)

@@ -14,11 +14,12 @@
 //
 //	streams, tar     stream.go, tar_reader.go, tar_writer.go
 //	repositories     repository.go, writer.go, restore.go, part.go; manifest.go, block.go, pack.go, index.go
-//	retention        keep.go, keep_spans.go, prune.go; space.go: free disk space
+//	retention        keep.go, keep_spans.go, prune.go; horizon.go: ages despite wrong clocks; space.go: free disk space
 //	PostgreSQL's WAL wal.go, wal_store.go, wal_remote.go; overlay.go: laying it over a snapshot
 //	spans of time    spans.go, wal_ends.go; wal_fill.go: closing their gaps
 //	transfers        copy.go, remote.go
-//	off-site stores  offsite.go, offsite_file.go, offsite_keys.go, s3.go; backups.go: backups of swarms
+//	off-site stores  offsite.go, offsite_file.go, offsite_keys.go, s3.go; owner.go: which swarm may change one
+//	swarms' backups  backups.go, backups_time.go; images.go, images_store.go, images_layer.go
 //	rehearsals       inspection.go: finding what an off-site store has lost of a set
 //
 // Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block. While the

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"path"
 	"slices"
 )
 
@@ -43,7 +45,7 @@ var ErrNotUploaded = errors.New("its upload to the off-site store has not ended"
 // ErrNoImage means that no backup names an image.
 var ErrNoImage = errors.New("no backup names the image")
 
-func (b Backup) imageList() string { return "images/" + b.Swarm + "/" + b.ID }
+func (b Backup) imageList() string { return "images/" + b.dir() + "/" + b.ID }
 
 // imageSealer has a key of its own, because holders of volumes may have the key of the backups' outer encryption.
 func (o *OffSite) imageSealer() sealer { return newSealer(o.derive("images", keySize)) }
@@ -51,7 +53,7 @@ func (o *OffSite) imageSealer() sealer { return newSealer(o.derive("images", key
 // Images returns the images that a backup names. The error is fs.ErrNotExist if the backup has no list, which is right
 // only if its state does not ask for images (state.Backups.Images).
 func (o *OffSite) Images(ctx context.Context, b Backup) ([]Image, error) {
-	sizes, err := o.backend.list(ctx, "images/"+b.Swarm+"/")
+	sizes, err := o.backend.list(ctx, "images/"+b.dir()+"/")
 	if err != nil {
 		return nil, err
 	}
@@ -123,10 +125,30 @@ func (o *OffSite) imageReader(image Image, parts map[string]int64) *ImageReader 
 	return &ImageReader{Image: image, WriteLayer: write, Close: func() {}}
 }
 
+// listParts lists the layers of a generation, and of the others in which images have layers.
+func (o *OffSite) listParts(ctx context.Context, dir string, images []Image) (map[string]int64, error) {
+	prefixes := map[string]bool{layersOf(dir): true}
+	for _, image := range images {
+		for _, l := range image.Layers {
+			prefixes[path.Dir(l.Object)+"/"] = true
+		}
+	}
+
+	parts := map[string]int64{}
+	for prefix := range prefixes {
+		sizes, err := o.backend.list(ctx, prefix)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(parts, sizes)
+	}
+	return parts, nil
+}
+
 // CheckImages reads all objects of some of a backup's Images, each once. It returns an error or nil for each image, in
 // the same order. The errors are those of ImageStore.Open and its reader.
 func (o *OffSite) CheckImages(ctx context.Context, b Backup, images []Image) []error {
-	parts, unlisted := o.backend.list(ctx, layersOf(b.Swarm))
+	parts, unlisted := o.listParts(ctx, b.dir(), images)
 	checked := map[Layer]error{}
 	check := func(image Image) error {
 		if image.Root == "" {

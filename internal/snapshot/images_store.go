@@ -16,12 +16,24 @@ import (
 // the uploads of another leader.
 const layerGrace = 24 * time.Hour
 
+// maxBackupGap is the longest time between two backups of a swarm that runs.
+const maxBackupGap = 25 * time.Hour
+
 // ImageStore is what an off-site store had of one swarm's images when it was opened, plus the changes made through it.
-// It is not safe for concurrent use, so its uploads and its pruning cannot overlap.
+// It reads those of all generations, and changes only its own. It is not safe for concurrent use, so its uploads and
+// its pruning cannot overlap.
 type ImageStore struct {
-	o     *OffSite
-	swarm string
-	parts map[string]int64
+	o *OffSite
+	generationImages
+	// others are those of the swarm's other generations, the latest first.
+	others []generationImages
+	parts  map[string]int64
+}
+
+// generationImages are the lists of one generation.
+type generationImages struct {
+	dir     string
+	backups []Backup
 	// lists are those of the retained backups, the newest first. expired names the others.
 	lists   []imageList
 	expired []string
@@ -42,44 +54,96 @@ type Uploads map[string]Layer
 
 // OpenImages reads which images the backups of a swarm name, and which objects the store has.
 func (o *OffSite) OpenImages(ctx context.Context, swarmID string) (*ImageStore, error) {
-	s := &ImageStore{o: o, swarm: o.swarmDir(swarmID)}
 	// A new list is written before its backup, and that before an old backup goes. Read in the opposite order, a layer
 	// that both backups name is always seen in one of them.
-	backups, err := o.backups(ctx, "backups/"+s.swarm+"/")
+	backups, err := o.BackupsOf(ctx, swarmID)
 	if err != nil {
 		return nil, err
 	}
-	sizes, err := o.backend.list(ctx, "images/"+s.swarm+"/")
-	if err != nil {
+
+	s := &ImageStore{o: o}
+	own := owner{o.swarmDir(swarmID), o.owner.Generation}.dir()
+	if s.generationImages, err = o.readImageLists(ctx, own, backups); err != nil {
 		return nil, err
 	}
-	if len(backups) > 0 {
-		s.newest = backups[0].imageList()
-	}
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(sizes))) {
-		ms, err := strconv.ParseInt(path.Base(name), 10, 64)
+
+	for i, b := range backups {
+		isSeen := i > 0 && backups[i-1].dir() == b.dir()
+		if isSeen || b.dir() == own {
+			continue
+		}
+
+		other, err := o.readImageLists(ctx, b.dir(), backups)
 		if err != nil {
-			continue
-		}
-		hasBackup := slices.ContainsFunc(backups, func(b Backup) bool { return b.imageList() == name })
-		if !hasBackup && len(backups) > 0 && ms < backups[0].Time.UnixMilli() {
-			s.expired = append(s.expired, name)
-			continue
-		}
-		switch images, err := o.readImageList(ctx, name, sizes); {
-		case err == nil:
-			s.lists = append(s.lists, imageList{name, images})
-		case errors.Is(err, ErrDamaged), errors.Is(err, fs.ErrNotExist):
-			s.unreadable = err
-		default:
 			return nil, err
 		}
+		s.others = append(s.others, other)
 	}
-	if s.parts, err = o.backend.list(ctx, layersOf(s.swarm)); err != nil {
+
+	if s.parts, err = o.listParts(ctx, own, s.allImages()); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
+
+// readImageLists reads the lists of the generation with a directory. all may have other generations' backups, too.
+func (o *OffSite) readImageLists(ctx context.Context, dir string, all []Backup) (generationImages, error) {
+	backups := slices.DeleteFunc(slices.Clone(all), func(b Backup) bool { return b.dir() != dir })
+	g := generationImages{dir: dir, backups: backups}
+	if len(backups) > 0 {
+		g.newest = backups[0].imageList()
+	}
+
+	sizes, err := o.backend.list(ctx, "images/"+dir+"/")
+	if err != nil {
+		return g, err
+	}
+
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(sizes))) {
+		order, err := strconv.ParseInt(path.Base(name), 10, 64)
+		if err != nil {
+			continue
+		}
+
+		hasBackup := slices.ContainsFunc(backups, func(b Backup) bool { return b.imageList() == name })
+		if !hasBackup && len(backups) > 0 && order < backups[0].order {
+			g.expired = append(g.expired, name)
+			continue
+		}
+
+		switch images, err := o.readImageList(ctx, name, sizes); {
+		case err == nil:
+			g.lists = append(g.lists, imageList{name, images})
+		case errors.Is(err, ErrDamaged), errors.Is(err, fs.ErrNotExist):
+			g.unreadable = err
+		default:
+			return g, err
+		}
+	}
+	return g, nil
+}
+
+func (s *ImageStore) generations() []generationImages {
+	return append([]generationImages{s.generationImages}, s.others...)
+}
+
+// allImages returns the entries of all lists, beginning with those of this generation.
+func (s *ImageStore) allImages() (images []Image) {
+	for _, g := range s.generations() {
+		for _, list := range g.lists {
+			images = append(images, list.images...)
+		}
+	}
+	return images
+}
+
+// IsInherited reports whether an image has layers of another generation. They serve until Put has replaced them, which
+// is due: a swarm of 0.6 that returns prunes its layers, whoever needs them.
+func (s *ImageStore) IsInherited(image Image) bool {
+	return slices.ContainsFunc(image.Layers, func(l Layer) bool { return !s.isOwn(l.Object) })
+}
+
+func (s *ImageStore) isOwn(object string) bool { return path.Dir(object)+"/" == layersOf(s.dir) }
 
 // NewestNames returns the IDs of the images that the newest backup names, and false if it has no readable list.
 func (s *ImageStore) NewestNames() (ids []string, ok bool) {
@@ -116,16 +180,14 @@ func (s *ImageStore) lastComplete() string {
 // than its name, Root is empty.
 func (s *ImageStore) Find(id string) (found Image, whole bool) {
 	found.ID = id
-	for _, list := range s.lists {
-		for _, image := range list.images {
-			if image.ID != id || image.Root == "" {
-				continue
-			}
-			if s.isWhole(image) {
-				return image, true
-			}
-			found = image
+	for _, image := range s.allImages() {
+		if image.ID != id || image.Root == "" {
+			continue
 		}
+		if s.isWhole(image) {
+			return image, true
+		}
+		found = image
 	}
 	return found, false
 }
@@ -142,13 +204,13 @@ func (s *ImageStore) Open(id string) (*ImageReader, error) {
 		}
 		return s.o.imageReader(image, s.parts), nil
 	}
-	if s.unreadable != nil {
-		return nil, s.unreadable
-	}
-	for _, list := range s.lists {
-		if slices.ContainsFunc(list.images, func(image Image) bool { return image.ID == id }) {
-			return nil, ErrNotUploaded
+	for _, g := range s.generations() {
+		if g.unreadable != nil {
+			return nil, g.unreadable
 		}
+	}
+	if slices.ContainsFunc(s.allImages(), func(image Image) bool { return image.ID == id }) {
+		return nil, ErrNotUploaded
 	}
 	return nil, ErrNoImage
 }
@@ -160,7 +222,7 @@ func (s *ImageStore) Put(ctx context.Context, from *ImageReader, begun Uploads, 
 	for i, l := range image.Layers {
 		l.Object = s.objectOf(l.Digest, begun)
 		if l.Object == "" {
-			l.Object = newLayerObject(s.swarm, now)
+			l.Object = newLayerObject(s.dir, now)
 		}
 		image.Layers[i], begun[l.Digest] = l, l
 		if l.isIn(s.parts) {
@@ -182,17 +244,17 @@ func (s *ImageStore) Put(ctx context.Context, from *ImageReader, begun Uploads, 
 // objectOf returns the Layer.Object that a layer has already, or "". It never returns one that Prune could remove.
 func (s *ImageStore) objectOf(digest string, begun Uploads) string {
 	for _, l := range s.named() {
-		if l.Digest == digest {
+		if l.Digest == digest && s.isOwn(l.Object) {
 			return l.Object
 		}
 	}
-	if object := begun[digest].Object; path.Dir(object)+"/" == layersOf(s.swarm) {
+	if object := begun[digest].Object; s.isOwn(object) {
 		return object
 	}
 	return ""
 }
 
-// named returns the layers in all lists.
+// named returns the layers in this generation's lists.
 func (s *ImageStore) named() (layers []Layer) {
 	for _, list := range s.lists {
 		for _, image := range list.images {
@@ -202,13 +264,19 @@ func (s *ImageStore) named() (layers []Layer) {
 	return layers
 }
 
-// Enter writes a whole image into each list that names it, and has less of it.
+// Enter writes a whole image into each list that names it, and has less of it, or only an inherited one.
 func (s *ImageStore) Enter(ctx context.Context, whole Image) error {
 	for i, list := range s.lists {
 		at := slices.IndexFunc(list.images, func(image Image) bool { return image.ID == whole.ID })
-		if at < 0 || s.isWhole(list.images[at]) {
+		if at < 0 {
 			continue
 		}
+
+		endsInheritance := s.IsInherited(list.images[at]) && !s.IsInherited(whole)
+		if s.isWhole(list.images[at]) && !endsInheritance {
+			continue
+		}
+
 		images := slices.Clone(list.images)
 		whole.Names = images[at].Names
 		images[at] = whole
@@ -230,9 +298,17 @@ func (s *ImageStore) Prune(ctx context.Context, begun Uploads, now time.Time) er
 	for _, l := range slices.AppendSeq(s.named(), maps.Values(begun)) {
 		needed[l.Object] = true
 	}
+
+	var witnesses []time.Time
+	for _, b := range s.backups {
+		witnesses = append(witnesses, b.Time)
+	}
+	graceBegins := horizon(witnesses, maxBackupGap, now, layerGrace)
+
 	unneeded := slices.Clone(s.expired)
 	for name := range s.parts {
-		if object, began, ok := parsePart(name); ok && !needed[object] && now.Sub(began) > layerGrace {
+		object, began, ok := parsePart(name)
+		if ok && s.isOwn(object) && !needed[object] && began.Before(graceBegins) {
 			unneeded = append(unneeded, name)
 		}
 	}

@@ -11,11 +11,6 @@ import (
 	"time"
 )
 
-// BackupsOf is Backups for one swarm.
-func (o *OffSite) BackupsOf(ctx context.Context, swarmID string) ([]Backup, error) {
-	return o.backups(ctx, "backups/"+o.swarmDir(swarmID)+"/")
-}
-
 // Inspection is what an off-site store has of one set. It only reads, and is for one goroutine.
 type Inspection struct {
 	// Headers are the readable ones, the newest first.

@@ -25,6 +25,8 @@ type OffSite struct {
 	key      []byte
 	// sealer is for the backups of swarms.
 	sealer sealer
+	// owner is set by ParseOffSiteOf.
+	owner owner
 }
 
 // readOnlyLine ends a file that ReadOnly has returned.

@@ -83,12 +83,15 @@ type grant struct {
 	Settings map[string]string `json:"Settings"`
 	Dir      string            `json:"Dir"`
 	Key      []byte            `json:"Key"`
+	// Owner is the holder's swarm. A leader of 0.6 does not send it.
+	Owner owner `json:"Owner,omitzero"`
 }
 
 // Grant returns what OpenGrant needs to open the repository of a set. It has the store's credentials.
 func (o *OffSite) Grant(set string, k Keying) []byte {
 	dir := o.dirOf(set, k)
-	data, _ := json.Marshal(grant{Settings: o.settings, Dir: dir, Key: o.keyOf(dir)}) // these types cannot fail
+	g := grant{Settings: o.settings, Dir: dir, Key: o.keyOf(dir), Owner: o.owner}
+	data, _ := json.Marshal(g) // these types cannot fail
 	return data
 }
 
@@ -106,6 +109,8 @@ func OpenGrant(data []byte, set string) (*Repository, error) {
 	}
 	if onlyReads {
 		b = onlyReading(b)
+	} else if g.Owner.Swarm != "" {
+		b = &owned{backend: b, owner: g.Owner}
 	}
 	return openSet(b, set, g.Dir, g.Key), nil
 }

@@ -80,7 +80,7 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 			c.Final = c.Final || c.Snapshot == s.Copy(c.Source).Snapshot
 		}
 		p.end(s)
-		s.Epoch = max(s.Epoch, c.Epoch)
+		s.Epoch = max(s.Epoch, c.Epoch) + p.epochLead(s, c)
 		others = p.handOver(s, c.To, c.Kind == state.ChangeFailover)
 		if f := s.FormerOn(c.From); f != nil && c.Final {
 			f.Final = c.Snapshot

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"crypto/subtle"
+	"errors"
 	"slices"
 	"time"
 
@@ -23,6 +24,12 @@ const (
 	// maxBackupSetting limits the store's file and the key together.
 	maxBackupSetting = 64 << 10
 )
+
+var errOtherKey = apierr.Conflict("the store's file has another key than the swarm's backups, so the files that you " +
+	"have put away would not open new ones: use the same key= line, or run `meshswarm backup --stop` first")
+
+// errUnchanged ends a transaction that has nothing to store.
+var errUnchanged = errors.New("nothing is changed")
 
 // keepBackups turns on or changes the swarm's off-site backups, provided that the leader reaches the off-site store,
 // and waits for the first backup.
@@ -46,11 +53,22 @@ func (r request) keepBackups() (any, error) {
 				"--outside FILE`")
 		}
 		outcome = replacedKeys(c.Backups, s)
+		if outcome.KeyChanged {
+			return errOtherKey
+		}
+		if s.CheckPassphrase && outcome.Former != nil {
+			outcome.Unchanged = true
+			return errUnchanged
+		}
+
 		c.Backups = withSetting(c, s)
 		_, outcome.ReadOnly = c.Restored()
 		outcome.Volumes, outcome.Images = c.Backups.Volumes, c.Backups.Images
 		return nil
 	})
+	if errors.Is(err, errUnchanged) {
+		return outcome, nil
+	}
 	if err != nil || outcome.ReadOnly {
 		return outcome, err
 	}

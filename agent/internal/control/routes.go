@@ -84,6 +84,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathRestoreVolume, http.StatusAccepted, request.restoreInPlace)
 	add(http.MethodPost, ownapi.PathBackups, http.StatusOK, request.keepBackups)
 	add(http.MethodPost, ownapi.PathVerifySchedule, http.StatusOK, request.scheduleVerification)
+	add(http.MethodPost, ownapi.PathTakeOver, http.StatusOK, request.takeOver)
 	add(http.MethodDelete, ownapi.PathBackups, http.StatusNoContent, request.stopBackups)
 	add(http.MethodPost, ownapi.PathCompareSecret, http.StatusOK, request.compareSecret)
 	add(http.MethodPost, ownapi.PathRotateSecret, http.StatusOK, request.rotateSecret)

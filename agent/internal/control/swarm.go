@@ -164,6 +164,7 @@ func (b *Backend) Update(version uint64, spec swarm.Spec, flags swarm.UpdateFlag
 		if c.Spec, err = mergeSpec(old.Spec, spec); err != nil {
 			return nil, err
 		}
+		keepGeneration(old, c, b.Now())
 		if err := validate.SwarmFeatures(v, c.Spec.Labels); err != nil {
 			return nil, err
 		}

@@ -157,13 +157,7 @@ func (s *Swarm) TakeOver() {
 	s.Helper()
 	s.Notef("the user lets the swarm take over")
 	s.Eventually(time.Minute, "the take-over", func() error {
-		node := s.Leader().Docker()
-		now, err := node.SwarmInspect(s.Context())
-		if err != nil {
-			return err
-		}
-
-		delete(now.Spec.Labels, state.LabelRestored)
-		return node.SwarmUpdate(s.Context(), now.Version, now.Spec, swarm.UpdateFlags{})
+		_, err := s.Leader().API().TakeOver(s.Context())
+		return err
 	})
 }

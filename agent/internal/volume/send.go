@@ -177,7 +177,7 @@ func (to *sender) marked(ctx context.Context, h snapshot.Header) (marked []snaps
 
 // open opens the off-site store. For a read-only store it returns snapshot.ErrReadOnly, and the next call tries again.
 func (to *sender) open(ctx context.Context) error {
-	if to.store != nil {
+	if to.store != nil && !to.store.IsReplaced() {
 		return nil
 	}
 	store, err := to.openOffSite(ctx)

@@ -33,7 +33,8 @@ func RestoreCommand(p *command.Program) *cli.Command {
 		Description: "Use it when all managers are lost. Afterwards, `meshswarm up` starts the node, which is new " +
 			"and the only manager. The\n" +
 			"other nodes return automatically if it has the address of a former manager. Changes after the " +
-			"backup are lost.\nWith --outside instead of FILE, it takes the newest backup in that store.",
+			"backup are lost.\nWith --outside instead of FILE, it takes the newest backup in that store,\n" +
+			"except those of a swarm that an earlier recovery has replaced.",
 		Flags: []cli.Flag{
 			flags.String(&id, "backup", `With --outside: the ID of a backup to use instead of the newest, or "list"`),
 			flags.String(&dataDir, "data-dir", "Data directory of the node"),
@@ -102,9 +103,7 @@ func openBackup(
 	i := slices.IndexFunc(all, func(b snapshot.Backup) bool { return b.ID == id || id == "" })
 	switch {
 	case id == "list":
-		for _, b := range all {
-			fmt.Fprintf(p.Out, "%s  %s  swarm %.8s\n", b.ID, b.Time.Local().Format(time.DateTime), b.Swarm)
-		}
+		printBackups(p.Out, all)
 		return nil, "", nil, nil
 	case len(all) == 0:
 		return nil, "", nil, fmt.Errorf("the key in %s opens none of the backups in %s", offSite, store)
@@ -117,8 +116,34 @@ func openBackup(
 	if err != nil {
 		return nil, "", nil, err
 	}
+	if id == "" {
+		noteReplaced(p.Err, all)
+	}
 	warnOfImages(c.Context, p, store, all[i])
 	return io.NopCloser(bytes.NewReader(data)), "backup " + all[i].ID, storeFile, nil
+}
+
+// printBackups lists backups in the order of snapshot.OffSite.Backups.
+func printBackups(w io.Writer, all []snapshot.Backup) {
+	latest := map[string]string{}
+	for _, b := range all {
+		latest[b.Swarm] = max(latest[b.Swarm], b.Generation)
+
+		line := fmt.Sprintf("%s  %s  swarm %.8s", b.ID, b.Time.Local().Format(time.DateTime), b.Swarm)
+		if b.Generation != latest[b.Swarm] {
+			line += "  replaced"
+		}
+		fmt.Fprintln(w, line)
+	}
+}
+
+// noteReplaced says so if a swarm that was replaced has written a newer backup than the first in all, as 0.6 does.
+func noteReplaced(w io.Writer, all []snapshot.Backup) {
+	i := slices.IndexFunc(all, func(b snapshot.Backup) bool { return b.Generation != all[0].Generation })
+	if i >= 0 && all[i].Time.After(all[0].Time) {
+		fmt.Fprintf(w, "note: skipping the newer backup %s, whose swarm was replaced by a recovery: --backup %[1]s "+
+			"restores it\n", all[i].ID)
+	}
 }
 
 func hasSeveralSwarms(all []snapshot.Backup) bool {
@@ -170,7 +195,7 @@ Then look at `+"`meshswarm node ls`"+`: former managers come back as workers; re
 What was changed after the backup is lost; nodes removed and tokens rotated since then are valid again: remove and
 rotate them again. `+"`meshswarm volume restore --all`"+` brings back the volumes of lost nodes.
 
-The swarm only reads its off-site stores until one of its former nodes returns, or you run
-`+"`meshswarm swarm take-over`"+`. In a drill, do not run that.
+The swarm only reads its off-site stores, runs no cron jobs and sends no notifications until one of its former nodes
+returns, or you run `+"`meshswarm swarm take-over`"+`. In a drill, do not run that.
 `, about.SwarmID, about.Time.Local().Format(time.RFC1123), up)
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
@@ -18,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -28,7 +26,7 @@ const PassphraseUsage = "File with the passphrase or key, - for standard input (
 const backupDescription = "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of " +
 	"its state after each change, and\nof the volumes of all stacks every hour. They include the images that no " +
 	"registry has, and large project paths.\nRun it again to change the credentials, with the same key= line " +
-	"and passphrase.\n" +
+	"and passphrase. To change those, use --stop first.\n" +
 	"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +
 	"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
 	"others.\n`meshswarm restore` restores the swarm from either.\n" +
@@ -146,29 +144,6 @@ func newKey(
 			"another key for backups")
 	}
 	return key, secret, err
-}
-
-func takeOverCommand(p *command.Program) *cli.Command {
-	return &cli.Command{
-		Name: "take-over", Usage: "Let a swarm that was restored from a backup write to its off-site stores",
-		Description: "A restored swarm only reads its off-site stores, so that a drill cannot harm them. Run this " +
-			"when the swarm that made\nthe backup is lost for good: afterwards, that swarm can no longer add " +
-			"snapshots.",
-		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			now, err := node.SwarmInspect(c.Context)
-			if err != nil {
-				return err
-			}
-			if _, restored := now.Spec.Labels[state.LabelRestored]; restored {
-				delete(now.Spec.Labels, state.LabelRestored)
-				if err := node.SwarmUpdate(c.Context, now.Version, now.Spec, swarm.UpdateFlags{}); err != nil {
-					return err
-				}
-			}
-			fmt.Fprintln(p.Out, "The swarm writes to its off-site stores.")
-			return nil
-		}),
-	}
 }
 
 // checkReplaceable refuses a path where a backup cannot be written: the new file replaces whatever has its name, even a

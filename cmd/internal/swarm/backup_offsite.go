@@ -45,7 +45,7 @@ func keepBackups(
 		return err
 	}
 	s.Store, s.Key = string(file), how
-	outcome, err := setBackups(ctx, node, s)
+	outcome, err := setStore(ctx, node, s, passphrase)
 	defer warnOfNewKeys(p.Err, path, outcome, passphrase) // last, where it does not scroll away
 	switch {
 	case err != nil:
@@ -66,7 +66,28 @@ func keepBackups(
 	return nil
 }
 
-// warnOfNewKeys says so if the files that the user has put away no longer open new backups. path is the store's file.
+// setStore is setBackups for a setting with a store and a key. Only the command has the passphrase, so it checks that
+// against the swarm's before anything changes.
+func setStore(
+	ctx context.Context, node *client.Client, s ownapi.BackupSetting, passphrase []byte,
+) (ownapi.BackupOutcome, error) {
+	s.CheckPassphrase = true
+	outcome, err := setBackups(ctx, node, s)
+	if err != nil || !outcome.Unchanged {
+		return outcome, err
+	}
+
+	if backup.Rejects(outcome.Former, passphrase) {
+		return ownapi.BackupOutcome{}, errors.New("the swarm's backups have another passphrase or key, so the one " +
+			"that you have put away would not open new ones: use the same, or run `meshswarm backup --stop` first")
+	}
+
+	s.CheckPassphrase = false
+	return setBackups(ctx, node, s)
+}
+
+// warnOfNewKeys says so if a leader of 0.6 has accepted other keys than those that the user has put away. path is the
+// store's file.
 func warnOfNewKeys(w io.Writer, path string, outcome ownapi.BackupOutcome, passphrase []byte) {
 	var what, back string
 	switch key, phrase := outcome.KeyChanged, backup.Rejects(outcome.Former, passphrase); {
@@ -100,7 +121,7 @@ func switchCoverage(ctx context.Context, p *command.Program, node *client.Client
 func setBackups(ctx context.Context, node *client.Client, s ownapi.BackupSetting) (ownapi.BackupOutcome, error) {
 	outcome, err := ownapi.New(node).KeepBackups(ctx, s)
 	switch {
-	case err != nil:
+	case err != nil, outcome.Unchanged:
 	case command.ValueOf(s.Volumes) && !outcome.Volumes:
 		err = fmt.Errorf("the backups have no volumes: %w", ownapi.ErrOldSwarm)
 	case command.ValueOf(s.Images) && !outcome.Images:

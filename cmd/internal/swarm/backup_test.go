@@ -1,11 +1,16 @@
 package swarm
 
 import (
+	"encoding/json"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/backup"
@@ -71,5 +76,40 @@ func TestWarnOfNewPassphrase(t *testing.T) {
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") || strings.Contains(got, "secret") {
 			t.Errorf("%+v: %q", c, got)
 		}
+	}
+}
+
+func TestAnotherPassphraseIsRefused(t *testing.T) {
+	key, err := backup.NewKey([]byte("old secret"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, _ := key.Request()
+
+	changes := make(chan struct{}, 2)
+	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var s ownapi.BackupSetting
+		json.NewDecoder(r.Body).Decode(&s)
+		if !s.CheckPassphrase {
+			changes <- struct{}{}
+		}
+		json.NewEncoder(w).Encode(ownapi.BackupOutcome{Former: backup.Sample(request), Unchanged: s.CheckPassphrase})
+	}))
+	defer leader.Close()
+
+	node, err := client.NewClientWithOpts(client.WithHost("tcp://" + leader.Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+
+	_, err = setStore(t.Context(), node, ownapi.BackupSetting{}, []byte("new secret"))
+	if err == nil || !strings.Contains(err.Error(), "backup --stop") || len(changes) > 0 {
+		t.Errorf("another passphrase: %v after %d changes, want a refusal before any", err, len(changes))
+	}
+
+	_, err = setStore(t.Context(), node, ownapi.BackupSetting{}, []byte("old secret"))
+	if err != nil || len(changes) != 1 {
+		t.Errorf("the same passphrase: %v after %d changes, want one change", err, len(changes))
 	}
 }

@@ -141,7 +141,7 @@ const (
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service Node Target Size Pending Err:t =Reasons}
-		Rollbacks{*:t} =Reasons StopFirst Restored StoresWritable
+		Rollbacks{*:t} =Reasons StopFirst Restored StoresWritable OnHold
 		Verification{Every Due Last Passed Took Age Err:t Remedy:t Unstarted:t =Reasons}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:f} MetricsError:f

@@ -27,6 +27,9 @@ const (
 	// lookEvery is how often the leader looks for changes, and retryEvery how often it repeats a backup that fails.
 	lookEvery, retryEvery = 10 * time.Second, time.Minute
 	idleEvery             = 24 * time.Hour
+	// checkOwnerEvery is how often a leader without changes asks whether another swarm has taken its place in the
+	// store.
+	checkOwnerEvery = 10 * time.Minute
 )
 
 // Cluster is the swarm as a manager sees and changes it (control.Cluster).
@@ -51,6 +54,7 @@ type Keeper struct {
 	next     time.Time // when to check for changes again
 	restored bool      // whether the swarm was marked as restored at the last check
 	saved    [sha256.Size]byte
+	checked  time.Time // when the newest backup was last known to be this swarm's
 }
 
 // Run returns when ctx ends.
@@ -83,13 +87,16 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 	b = v.Cluster().Backups
 	sum := fingerprint(v)
 	lacksList := k.backupDue.Swap(false)
-	isCurrent := sum == k.saved && b.Err == "" && now.Sub(b.Last).Abs() < idleEvery
-	if isCurrent && !lacksList {
+	age := now.Sub(b.Last) // negative if the clock was ahead
+	isCurrent := sum == k.saved && age > -retryEvery && age < idleEvery && !lacksList
+	if isCurrent && (b.Err == "" || b.Reasons.Of(b.Err).Code == reason.ForeignBackup) {
+		k.checkOwner(ctx, v, now)
 		return
 	}
 	status := state.BackupStatus{Last: now.UTC().Truncate(time.Second)}
 	if err := k.save(ctx, v, now); err == nil {
 		k.saved = sum
+		k.checked = now
 	} else if ctx.Err() != nil {
 		return
 	} else {
@@ -142,7 +149,7 @@ func (k *Keeper) save(ctx context.Context, v state.View, now time.Time) error {
 	if _, restored := c.Restored(); restored {
 		return snapshot.ErrReadOnly
 	}
-	store, err := snapshot.ParseOffSite(c.Backups.Store)
+	store, err := openOwnStore(ctx, v)
 	if err != nil {
 		return err
 	}

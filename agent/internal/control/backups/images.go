@@ -99,7 +99,8 @@ func (u *uploader) step(ctx context.Context, now time.Time) {
 			return
 		case <-watch.C:
 			latest := u.Cluster.Store().View()
-			if !u.leads(latest) || !isSameSetup(latest.Cluster().Backups, v.Cluster().Backups) {
+			isTakenOver := latest.Cluster().Generation() != v.Cluster().Generation()
+			if !u.leads(latest) || isTakenOver || !isSameSetup(latest.Cluster().Backups, v.Cluster().Backups) {
 				cancel()
 			}
 		}
@@ -111,7 +112,7 @@ func (u *uploader) step(ctx context.Context, now time.Time) {
 func (u *uploader) round(ctx context.Context, v state.View, now time.Time) error {
 	c := v.Cluster()
 	wanted := imageList(c.Backups)
-	store, err := OpenImages(ctx, c)
+	store, err := openOwnImages(ctx, v)
 	if err != nil {
 		for _, image := range wanted {
 			if !c.Backups.NamedImages[image.Names[0]].Stored { // an outage takes nothing from the store
@@ -162,6 +163,8 @@ func (u *uploader) upload(
 	switch {
 	case whole && restored:
 		return nil
+	case whole && store.IsInherited(stored):
+		return u.adopt(ctx, store, stored, image.Names[0], now)
 	case whole:
 		return store.Enter(ctx, stored)
 	case restored:
@@ -181,6 +184,23 @@ func (u *uploader) upload(
 	}
 	u.Logger.Info("uploaded an image to the off-site store", "image", image.Names[0])
 	return nil
+}
+
+// adopt gives this generation its own copy of an image that only an earlier one has. It reads that from the store only
+// if no node has the image, because providers charge for downloads.
+func (u *uploader) adopt(
+	ctx context.Context, store *snapshot.ImageStore, image snapshot.Image, name string, now time.Time,
+) error {
+	from, err := u.Images.Open(ctx, image.ID, name)
+	if err != nil {
+		from, err = store.Open(image.ID)
+	}
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+
+	return store.Put(ctx, from, u.begun, now)
 }
 
 // record stores the outcome of an image's upload, unless the round was canceled.
@@ -205,13 +225,18 @@ func (u *uploader) setImage(ctx context.Context, v state.View, image state.Backu
 
 // OpenImages opens the images in the backups of a swarm, which must have state.Backups.
 func OpenImages(ctx context.Context, c *state.Cluster) (*snapshot.ImageStore, error) {
-	file := c.Backups.Store
-	if _, restored := c.Restored(); restored {
-		file = snapshot.ReadOnly(file)
-	}
-	store, err := snapshot.ParseOffSite(file)
+	store, err := parseStore(c)
 	if err != nil {
 		return nil, err
 	}
 	return store.OpenImages(ctx, c.ID)
+}
+
+// openOwnImages is OpenImages for changes.
+func openOwnImages(ctx context.Context, v state.View) (*snapshot.ImageStore, error) {
+	store, err := openOwnStore(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	return store.OpenImages(ctx, v.Cluster().ID)
 }

@@ -150,7 +150,11 @@ func (l *loop) followWebhooks() {
 		}
 		l.outboxes[key] = &outbox{outboxKey: key, webhook: w, ledger: newLedger(w.Grace, w.Reported)}
 	}
-	for _, w := range l.Cluster.Store().View().Webhooks() {
+	v := l.Cluster.Store().View()
+	if v.Cluster().IsOnHold() { // a drill must neither alarm anybody, nor ping in production's name
+		return
+	}
+	for _, w := range v.Webhooks() {
 		if leads {
 			open(w, false)
 		}

@@ -225,6 +225,36 @@ func TestPing(t *testing.T) {
 	polltest.Until(t, "the end of the failure", func() bool { return failure() == "" })
 }
 
+// A drill must not alarm anybody, or ping in the name of a production swarm that may be down.
+func TestSwarmOnHoldSendsNothing(t *testing.T) {
+	n, c := newNotifier(t, state.Webhook{Name: "alerts"})
+	l := &loop{Notifier: n}
+
+	for _, step := range []struct {
+		name   string
+		change func(*state.Cluster)
+		sends  bool
+	}{
+		{"0.6 has restored it", func(c *state.Cluster) {
+			c.Spec.Labels = map[string]string{state.LabelRestored: time.Now().Format(time.RFC3339Nano)}
+		}, true},
+		{"this version has", func(c *state.Cluster) { c.BeginGeneration("", time.Now()) }, false},
+		{"a node has returned", (*state.Cluster).EndRestore, true},
+	} {
+		next := c.store.View().Cluster().Clone()
+		step.change(next)
+		op := state.Op{Action: state.Update, Object: next, Expected: next.Modified}
+		if _, err := c.Propose(t.Context(), state.Batch{Ops: []state.Op{op}}); err != nil {
+			t.Fatal(err)
+		}
+
+		l.followWebhooks()
+		if sends := len(l.outboxes) > 0; sends != step.sends {
+			t.Errorf("%s: the swarm sends messages: %t, want %t", step.name, sends, step.sends)
+		}
+	}
+}
+
 // TestLostMajorityOutlivesRestart: a manager is often restarted before the majority is back.
 func TestLostMajorityOutlivesRestart(t *testing.T) {
 	t.Parallel()

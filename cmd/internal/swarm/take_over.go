@@ -1,0 +1,53 @@
+package swarm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func takeOverCommand(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "take-over", Usage: "Make a restored or replaced swarm the owner of its off-site stores",
+		Description: "A restored swarm only reads its off-site stores, runs no cron jobs and sends no notifications, " +
+			"so that a drill does no\nharm. Run this when the swarm that made the backup is lost for good. If that " +
+			"swarm returns, it changes nothing in the\nstores, unless you run this there.",
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
+			outcome, err := ownapi.New(node).TakeOver(c.Context)
+			if ownapi.IsUnknownRoute(err) || errors.Is(err, ownapi.ErrOldSwarm) {
+				err = removeRestoredLabel(c.Context, node)
+			}
+			if err != nil {
+				return err
+			}
+
+			if outcome.Pending != "" {
+				fmt.Fprintln(p.Out, "The swarm has taken over, and writes to each off-site store as soon as it can.")
+				fmt.Fprintf(p.Err, "warning: %s\n", health.OneLine(outcome.Pending))
+				return nil
+			}
+			fmt.Fprintln(p.Out, "The swarm writes to its off-site stores.")
+			return nil
+		}),
+	}
+}
+
+// removeRestoredLabel is the take-over in a swarm whose leader runs 0.6.
+func removeRestoredLabel(ctx context.Context, node *client.Client) error {
+	now, err := node.SwarmInspect(ctx)
+	if _, restored := now.Spec.Labels[state.LabelRestored]; err != nil || !restored {
+		return err
+	}
+
+	delete(now.Spec.Labels, state.LabelRestored)
+	return node.SwarmUpdate(ctx, now.Version, now.Spec, swarm.UpdateFlags{})
+}
