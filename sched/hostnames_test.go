@@ -42,6 +42,7 @@ func TestHostnameIsInherited(t *testing.T) {
 		"service mq image=app:2 order=start-first",
 		"history 0; report mq.1 failed crashed; leader",
 		"service mq replicas=0; work; service mq replicas=1",
+		"stop shop; work; start shop",
 		"rm mq; work; service mq",
 	}
 
@@ -106,6 +107,16 @@ func TestPlacesHaveTheirOwnHostnames(t *testing.T) {
 	s.play("report each.a failed crashed; advance 1m; work")
 	if next := s.taskAt("each", "a"); next.ID == first.ID || next.Hostname != first.Hostname {
 		t.Errorf("task %s is called %q, want a new one called %q", next.ID, next.Hostname, first.Hostname)
+	}
+}
+
+func TestHookTakesNoHostname(t *testing.T) {
+	s := hostnameScenario(t, state.Level)
+	s.play(`service mq volume=data label=meshswarm.pre_start=[{"command":["a"]}]` + inStack + "; work")
+
+	tasks := s.store.View().Tasks()
+	if len(tasks) != 1 || !tasks[0].Hook || tasks[0].Hostname != "" {
+		t.Errorf("the tasks are %+v, want a hook that is named after its ID", tasks)
 	}
 }
 
