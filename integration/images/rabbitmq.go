@@ -15,7 +15,7 @@ func makeRabbitMQ(ctx context.Context, b *Builder, tarPath string) error {
 		},
 		keep: []string{
 			"/usr/lib/erlang/bin", "/usr/lib/erlang/releases", "/usr/lib/erlang/lib/*/ebin",
-			"/usr/lib/erlang/lib/*/priv", "/usr/lib/erlang/erts-*/bin/escript", "/usr/lib/rabbitmq/lib",
+			"/usr/lib/erlang/lib/*/priv", "/usr/lib/erlang/erts-*/bin/erl", "/usr/lib/rabbitmq/lib",
 		},
 		commands: []string{"basename", "df", "dirname", "env", "grep", "id", "ls", "mkdir", "readlink", "sed", "uname"},
 		add: map[string]string{
