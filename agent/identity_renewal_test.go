@@ -32,7 +32,8 @@ func TestManagerStartsAfterItsClockWasAhead(t *testing.T) {
 		t.Fatal(err)
 	}
 	view, future := found.Store.View(), time.Now().AddDate(0, 0, 100)
-	signed, err := dispatch.Sign(t.Context(), view.Cluster(), nil, csr, id.NodeID(), view.Node(id.NodeID()).Role, future)
+	node := view.Node(id.NodeID())
+	signed, err := dispatch.Sign(t.Context(), view.Cluster(), nil, csr, node.ID, node.Role, future)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,8 @@ func testInitFiles(t *testing.T, e *testEngine) {
 		}
 
 		changes, err := e.ContainerDiff(t.Context(), created.ID)
-		if got := fmt.Sprint(changes); err != nil || strings.Contains(got, "dockerenv") || strings.Contains(got, "/etc") {
+		got := fmt.Sprint(changes)
+		if err != nil || strings.Contains(got, "dockerenv") || strings.Contains(got, "/etc") {
 			t.Errorf("read-only %t: the changes are %s, %v, want no init files", readOnly, got, err)
 		}
 

@@ -26,7 +26,8 @@ func makeRabbitMQ(ctx context.Context, b *Builder, tarPath string) error {
 }
 
 // rabbitMQScript runs one of RabbitMQ's commands. Debian's own wrappers need an account that its package creates.
-const rabbitMQScript = `export HOME=/var/lib/rabbitmq LANG=C.UTF-8 RABBITMQ_LOGS=- PATH=/usr/lib/erlang/bin:/usr/bin:/bin
+const rabbitMQScript = `export HOME=/var/lib/rabbitmq LANG=C.UTF-8 RABBITMQ_LOGS=-
+export PATH=/usr/lib/erlang/bin:/usr/bin:/bin
 export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS='+sbwt none +sbwtdcpu none +sbwtdio none'
 command=$1
 shift

@@ -49,7 +49,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/internal/volume/scratch internal/rehearsal internal/firewall agent/internal/migrate
 
 # The control plane.
-agent/access: internal/ownapi/allowlist internal/ownapi raft/state
+agent/access: internal/ownapi/allowlist internal/ownapi raft/state secrets
 agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
     agent/internal/control/scope internal/stackvolume
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi

@@ -28,7 +28,8 @@ func MissingInitFiles(files fs.FS, mounts []specs.Mount) (names []string) {
 	etc, err := fs.Lstat(files, path.Dir(Mtab))
 	if err == nil && etc.IsDir() {
 		// A regular file has the mounts of the machine on which the image was made.
-		if mtab, err := fs.Lstat(files, Mtab); errors.Is(err, fs.ErrNotExist) || (err == nil && mtab.Mode().IsRegular()) {
+		mtab, err := fs.Lstat(files, Mtab)
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && mtab.Mode().IsRegular()) {
 			names = append(names, Mtab)
 		}
 	}
