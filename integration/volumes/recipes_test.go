@@ -16,7 +16,7 @@ import (
 )
 
 var newestPostgres = flag.Bool("newest-postgres", false,
-	"TestRecipes upgrades to "+images.NewestPostgres+", and not to a second instance of the same version")
+	"TestRecipes upgrades to "+images.NewestPostgres+", and TestEveryKindOfData runs it instead of Debian's")
 
 // officialPostgres has the paths and variables of the official image. It takes the base, PGDATA and the VOLUME.
 const officialPostgres = `FROM %s

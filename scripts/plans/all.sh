@@ -90,7 +90,7 @@ stage systemd gotest -skip "$trixie" ./integration/systemd
 if command -v micromamba >/dev/null; then
   prepare newest-image go run ./integration/images/load meshswarm-example/postgres-newest:1 # labs have no network
   stage newest-postgres gotest ./integration/copies -run Faults/WAL -args -postgres newest -seed 2
-  stage newest-recipes gotest ./integration/volumes -run Recipes -args -newest-postgres
+  stage newest-recipes gotest ./integration/volumes -run 'Recipes|EveryKindOfData' -args -newest-postgres
 fi
 MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone|$trixie" "${together[@]}"
 wait

@@ -1,0 +1,93 @@
+package upgrade
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/internal/releases"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+)
+
+// projectOnNode writes to a directory of its project, and to an unnamed volume. Its third path is the machine's.
+const projectOnNode = `services:
+  app:
+    image: ` + images.Tools + `
+    command: [sh, -c, "for d in data unnamed media; do echo kept >/$$d/file; done; exec busybox sleep 1d"]
+    stop_signal: SIGKILL
+    volumes: ["./data:/data", /unnamed, "%s:/media"]
+    deploy: {update_config: {monitor: 1ms}}
+`
+
+// TestBackupsGrowWithTheUpgrade sets up backups with the last release. After the upgrade, they also have what that
+// release has left out, without a command and without a new task.
+func TestBackupsGrowWithTheUpgrade(t *testing.T) {
+	skiptest.NotInCI(t)
+	lab.OnlyOnce(t)
+
+	u := &upgrade{released: releases.Last(t)}
+	u.Lab = lab.NewOf(t, u.released, "", 1, 1)
+	u.LoadArchive(t, lab.EngineHost(t), images.Tools)
+
+	project, media, keys := t.TempDir(), t.TempDir(), t.TempDir()
+	for name, text := range map[string]string{
+		project + "/compose.yaml": fmt.Sprintf(projectOnNode, media), project + "/data/first": "",
+		keys + "/backup.key":   "correct horse battery",
+		keys + "/outside.conf": "key=" + strings.Repeat("A", 43) + "=\ndirectory=" + t.TempDir() + "\n",
+	} {
+		_ = os.MkdirAll(filepath.Dir(name), 0o755) // the write fails, too
+		if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	writer := []string{images.Tools, "sh", "-c", "echo kept >/v/file; exec busybox sleep 1d"}
+	create := []string{"service", "create", "--stop-signal", "SIGKILL", lab.Unwatched}
+	u.withRelease(t, "deploy", "--wait", "-c", project+"/compose.yaml", "shop")
+	u.withRelease(t, slices.Concat(create, []string{"--name", "plain", "--mount", "src=plain,dst=/v"}, writer)...)
+	u.withRelease(t, slices.Concat(create,
+		[]string{"--name", "each", "--mode", "global", "--mount", "src=each,dst=/v"}, writer)...)
+	u.withRelease(t, "backup", "--outside", keys+"/outside.conf", "--passphrase-file", keys+"/backup.key")
+
+	tasks := func() string { return u.On(t, 1, "service", "ps", "--quiet", "shop_app", "plain", "each") }
+	before := tasks()
+
+	u.stop(t, 1)
+	u.Control(t, "start", "node1")
+	u.knowsLevel(t, 1)
+
+	lab.Eventually(t, 3*time.Minute, "the store has all data", func() error {
+		out, err := u.Run("-H", u.Socket(1), "volume", "snapshots", "--outside", keys+"/outside.conf")
+		for _, want := range []string{project + "/data", "shop_app.1.unnamed", "plain", "each"} {
+			if !strings.Contains(out, want) {
+				return fmt.Errorf("it lacks %s: %s %w", want, out, lab.ErrOr(err))
+			}
+		}
+		if strings.Contains(out, media) {
+			t.Fatalf("the machine's own directory was uploaded:\n%s", out)
+		}
+		return nil
+	})
+
+	if out := u.On(t, 1, "backup", "--verify"); !strings.Contains(out, media) {
+		t.Errorf("the rehearsal does not list what is left out:\n%s", out)
+	}
+	if now := tasks(); now != before {
+		t.Errorf("the tasks were %s, and are %s", before, now)
+	}
+}
+
+// withRelease runs a command of the last release on the first node.
+func (u *upgrade) withRelease(t *testing.T, args ...string) {
+	t.Helper()
+
+	if out, err := lab.Command(u.released, nil, append([]string{"-H", u.Socket(1)}, args...)...); err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, out)
+	}
+}
