@@ -204,7 +204,7 @@ const unnamed = `
 `
 
 func (m *manual) otherPlaces(t *testing.T) {
-	shows, file := showing(t, m.Lab), m.block(t, "Directories that meshswarm creates", 0)+unnamed
+	shows, file := showing(t, m.Lab), m.block(t, "Directories with data", 0)+unnamed
 	m.only(t, 1)
 	m.deploy(t, "old", fmt.Sprintf(file, "first"))
 	m.note(t, "old_db", "directory")
@@ -256,12 +256,9 @@ func (m *manual) snapshots(t *testing.T) {
 	m.deploy(t, "shop", m.block(t, ownStore, 0))
 	m.first = strings.TrimSpace(m.run(t, "Take a snapshot now", 0))
 	m.run(t, "Restore into a new volume", 0, exampleID, m.first)
-	m.run(t, "Restore one file", 0, exampleID, m.first, "shop_uploads", "shop_pgdata")
-	if text, err := os.ReadFile(filepath.Join(m.Dir, "invoices/1042.pdf")); string(text) != "moved\n" {
-		t.Errorf("the single file has %q (%v)", text, err)
-	}
 	m.note(t, "shop_db", "mistake")
-	m.run(t, "Restore one file", 1, "shop_app:/srv/uploads", "shop_db:"+pgdata)
+	m.run(t, "Restore one file", 0, exampleID, m.first, "shop_uploads", "shop_pgdata",
+		"shop_app:/srv/uploads", "shop_db:"+pgdata)
 	if text := m.exec(t, "shop_db", "busybox", "cat", pgdata+"/invoices/1042.pdf"); text != "moved" {
 		t.Errorf("the file in the task has %q", text)
 	}
