@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -228,22 +229,38 @@ func (l everyKindLab) awaitFailovers(t *testing.T) {
 
 	for _, service := range []string{"all_parent", "all_beside", "all_site"} {
 		lab.Eventually(t, 3*time.Minute, service+" runs on another node", func() error {
-			out := l.On(t, 1, "service", "ps", "--format", "{{.Node}} {{.CurrentState}}", service)
-			if !strings.Contains(out, "node1 Running") && !strings.Contains(out, "node3 Running") {
-				return fmt.Errorf("its tasks are:\n%s", out)
+			if !l.hasLeftNode2(t, service) {
+				return errors.New("it has no running task there")
 			}
 			return nil
 		})
 	}
 
-	time.Sleep(time.Until(lost.Add(80 * time.Second)))
+	waiting := []string{"all_unmounted", "all_maria", "all_redis"}
+	lab.Eventually(t, 3*time.Minute, "the other services stay with their data", func() error {
+		for _, service := range waiting {
+			if l.hasLeftNode2(t, service) {
+				t.Fatalf("%s has started without its data", service)
+			}
+		}
+		if waited := time.Since(lost); waited < 80*time.Second {
+			return fmt.Errorf("they have only waited for %v", waited)
+		}
+		return nil
+	})
 
 	status, _ := l.Run("-H", l.Socket(1), "status")
 	t.Log(status)
-	for _, service := range []string{"all_unmounted", "all_maria", "all_redis"} {
-		l.PsShows(t, service, "waits")
+	for _, service := range waiting {
 		if !strings.Contains(status, service) {
 			t.Errorf("status does not name %s", service)
 		}
 	}
+}
+
+func (l everyKindLab) hasLeftNode2(t *testing.T, service string) bool {
+	t.Helper()
+
+	out := l.On(t, 1, "service", "ps", "--format", "{{.Node}} {{.CurrentState}}", service)
+	return strings.Contains(out, "node1 Running") || strings.Contains(out, "node3 Running")
 }
