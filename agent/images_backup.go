@@ -52,7 +52,7 @@ func ownImages(v state.View, unpublished func(names []string) []string) (uses []
 			if secret := v.Secret(r.SecretID); secret != nil && secret.Spec.Labels[checkout.LabelImage] != "" {
 				gap := state.BackupGap{Cause: state.GapFiles, Name: r.SecretName, Service: s.Spec.Name}
 				if r.File != nil {
-					gap.Name = r.File.Name
+					gap.Name, gap.Target = r.File.Name, r.File.Name
 				}
 				uses = append(uses, imageUse{secret.Spec.Labels[checkout.LabelImage], gap})
 			}

@@ -63,7 +63,7 @@ func TestImageGaps(t *testing.T) {
 		return nil
 	})
 	want := []state.BackupGap{
-		{Cause: state.GapFiles, Name: "/srv", Service: "web", Pending: true},
+		{Cause: state.GapFiles, Name: "/srv", Service: "web", Target: "/srv", Pending: true},
 		{Cause: state.GapImage, Name: "own:1", Service: "own", Pending: true, Err: "no space"},
 		{Cause: state.GapImage, Name: "tool:1@" + imageID("b"), Service: "web", Pending: true},
 	}

@@ -69,15 +69,15 @@ func (m *manual) backUpEverything(t *testing.T) {
 	task := m.On(t, 1, "service", "ps", "--quiet", "blog_app")
 	setup := m.block(t, offSite, 1)
 	m.RunCommands(t, 1, strings.TrimSpace(setup)+" --volumes=false")
-	shows("blog_uploads: include the volumes of all stacks", "status")
+	shows(": include volumes", "status")
 	out := m.RunCommands(t, 1, setup)
-	for _, want := range []string{"volume blog_uploads is not in", "runs image postgres:17", "versioning"} {
+	for _, want := range []string{"volume blog_uploads", "image postgres:17 is not in", "versioning"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the repeated command lacks %q:\n%s", want, out)
 		}
 	}
 
-	if out := m.On(t, 1, "backup", "--volumes"); !strings.Contains(out, "blog_cache is not in the off-site backup") {
+	if out := m.On(t, 1, "backup", "--volumes"); !strings.Contains(out, "Not in the backup: volume blog_cache") {
 		t.Errorf("the command does not name the volume that is left out:\n%s", out)
 	}
 	kept := m.RunCommands(t, 1, `meshswarm volume ls --quiet | grep '^blog_app.*unnamed'`)

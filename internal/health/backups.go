@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -65,10 +66,11 @@ func gapProblem(g ownapi.Gap, backups *state.BackupStatus) Problem {
 		p.ID, p.Topic = g.Name, "backup image"
 		subject = reason.Sprintf("runs image %s, which is", name)
 	case g.Cause == state.GapFiles:
-		p.Topic = "backup " + g.Name
-		subject = reason.Sprintf("has large project files at %s, which are", g.Name)
+		at := cmp.Or(g.Name, g.Target)
+		p.Topic = "backup " + at
+		subject = reason.Sprintf("has large project files at %s, which are", at)
 	case g.IsPath():
-		p.Topic = "backup " + g.Node + " " + g.Name
+		p.Topic = "backup " + g.Node + " " + g.Target
 		subject = reason.Sprintf("uses %s, which is", reason.Private(g.Where()))
 	default:
 		p.Kind, p.Topic = KindVolume, "backup"

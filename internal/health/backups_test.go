@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -34,7 +35,8 @@ func TestGapsOfPaths(t *testing.T) {
 	stats := ownapi.Stats{Backups: &state.BackupStatus{}, BackupGaps: []state.BackupGap{
 		{Cause: state.GapTooLarge, Name: "/home/ada/media", Service: "app", Node: "n1", Size: 2 << 40},
 		{Cause: state.GapTooLarge, Name: "/home/ada/media", Service: "app", Node: "n2"},
-		{Cause: state.GapNotYet, Name: "/home/ada/data", Service: "app", Node: "n1", Err: "open /home/ada: denied"},
+		{Cause: state.GapNotYet, Name: "/home/ada/data", Service: "app", Node: "n1", Target: "/data",
+			Err: "open /home/ada: denied"},
 	}}
 
 	keys := map[string]bool{}
@@ -49,6 +51,16 @@ func TestGapsOfPaths(t *testing.T) {
 	}
 	if len(keys) != len(stats.BackupGaps) {
 		t.Errorf("got %d problems, want one for each path of each node", len(keys))
+	}
+
+	stats.BackupGaps = append(stats.BackupGaps, state.BackupGap{Cause: state.GapImage, Name: "example/app:1"})
+	listed, problems := Public(Swarm{Stats: stats}, now)
+	shown := fmt.Sprint(listed.Stats.BackupGaps, problems)
+	if strings.Contains(shown, "/home") || !strings.Contains(shown, "the path that app mounts at /data") {
+		t.Errorf("viewers get %s, want targets instead of paths", shown)
+	}
+	if got := listed.Stats.BackupGaps[3].Name; got != "example/app:1" {
+		t.Errorf("viewers get the image %q", got)
 	}
 }
 

@@ -15,8 +15,9 @@ type Gap state.BackupGap
 // IsImage reports whether the gap is an image, or project files that are in one.
 func (g Gap) IsImage() bool { return g.Cause == state.GapImage || g.Cause == state.GapFiles }
 
-// IsPath reports whether Name is a path of a machine or of a task, and not the name of a volume or an image.
-func (g Gap) IsPath() bool { return strings.HasPrefix(g.Name, "/") }
+// IsPath reports whether Name is a path of a machine or of a task, and not the name of a volume or an image. Viewers
+// get no Name then.
+func (g Gap) IsPath() bool { return g.Name == "" || strings.HasPrefix(g.Name, "/") }
 
 // IsArriving reports whether the gap is about to close without the user's help.
 func (g Gap) IsArriving() bool { return (g.Pending || g.Cause == state.GapNotYet) && g.Err == "" }
@@ -27,9 +28,11 @@ func (g Gap) Title() string {
 	case g.Cause == state.GapImage:
 		return "image " + g.Name
 	case g.Cause == state.GapFiles:
-		return "the files of " + g.Service + " at " + g.Name
+		return "the files of " + g.Service + " at " + cmp.Or(g.Name, g.Target)
 	case g.Cause == state.GapDropped:
-		return "the unnamed volume of " + g.Service + " at " + g.Name
+		return "the unnamed volume of " + g.Service + " at " + cmp.Or(g.Name, g.Target)
+	case g.Name == "":
+		return "the path that " + g.Service + " mounts at " + g.Target
 	case g.IsPath():
 		return "path " + g.Name
 	}
@@ -61,13 +64,13 @@ func (g Gap) Why() string {
 	case state.GapStateOnly:
 		return "the backup includes no volumes"
 	case state.GapNotYet:
-		return "its node has not begun to back it up"
+		return "its backup begins when its node is ready and has reported it"
 	case state.GapTooLarge:
 		return g.sizeText() + " would take more than half of its node's free disk"
 	case state.GapOptedOut:
 		return "service " + g.Service + " exempts it with `x-backup: false`"
 	case state.GapMachine:
-		return "it is outside the project; `x-backup: true` includes it"
+		return "it is outside the project; `x-backup: true` on the mount includes it"
 	case state.GapShared:
 		return "it is on storage that is not the node's own"
 	case state.GapDropped:
@@ -102,16 +105,7 @@ func (g Gap) Remedy() (advice, command string) {
 	case g.Cause == state.GapStateOnly:
 		return "include volumes", "meshswarm backup --volumes"
 	case g.Cause == state.GapTooLarge:
-		return "decide with `x-backup: true` or `x-backup: false` on the mount or the service, and deploy again",
-			inspect
+		return "decide with `x-backup: true` or `x-backup: false` on the mount, and deploy again", inspect
 	}
 	return "upgrade all nodes, or exempt it with `x-backup: false`", "meshswarm upgrade"
-}
-
-// Members returns what users call the volumes of a set: their names, or the paths of the machine that they stand for.
-func Members(s *state.VolumeSet, volumes []string) (names []string) {
-	for _, name := range volumes {
-		names = append(names, cmp.Or(s.Paths[name], name))
-	}
-	return names
 }

@@ -57,7 +57,10 @@ func (r *run) awaitArrivals(ctx context.Context) {
 // lacksVolumes.
 func (r *run) arriving(ctx context.Context, lacking map[string]bool) (names []string) {
 	for _, found := range r.liveGaps() {
-		if g := ownapi.Gap(found); g.IsArriving() || g.Pending { // the leader repeats an upload that has failed
+		g := ownapi.Gap(found)
+		isItsLostNode := func(n *state.Node) bool { return n.Name() == g.Node && !n.Answers() }
+		isComing := g.IsArriving() || g.Pending // the leader repeats an upload that has failed
+		if isComing && !slices.ContainsFunc(r.live.Nodes(), isItsLostNode) {
 			names = append(names, withCause(g.Where(), g.Err))
 		}
 	}
@@ -74,7 +77,7 @@ func (r *run) arriving(ctx context.Context, lacking map[string]bool) (names []st
 			lacking[key] = sent.Snapshot == "" || r.lacksVolumes(ctx, s, needed)
 		}
 		if lacking[key] {
-			names = append(names, withCause(partOf(*r.live, s).Title(), cmp.Or(s.Status.Err, sent.Err)))
+			names = append(names, withCause(partOf(s).Title(), cmp.Or(s.Status.Err, sent.Err)))
 		}
 	}
 
@@ -143,7 +146,7 @@ func (r *run) unknownUploads() (names []string) {
 		saved := r.saved.VolumeSet(s.ID)
 		isUnknown := func(volume string) bool { return staysOnSite(saved) || !slices.Contains(saved.Volumes, volume) }
 		if slices.ContainsFunc(neededVolumes(*r.live, s), isUnknown) {
-			names = append(names, partOf(*r.live, s).Title())
+			names = append(names, partOf(s).Title())
 		}
 	}
 

@@ -162,6 +162,11 @@ func (r *run) describe(s *state.VolumeSet, service *state.Service, slot int) Dat
 		Spec: spec, ServiceLabels: service.Spec.Labels, RegistryAuth: service.RegistryAuth,
 	}}
 
+	// RabbitMQ names its directory after the host. In a recovery, only a stack's replica gets the name that it had.
+	if c := spec.ContainerSpec; slot != 0 && service.Spec.Labels[state.LabelStack] != "" {
+		c.Hostname = cmp.Or(c.Hostname, r.saved.SlotHostname(service, slot))
+	}
+
 	var machine swarm.NodeDescription
 	if holder := r.saved.Node(s.Holder); holder != nil {
 		d.Task.Task.NodeID = holder.ID

@@ -23,7 +23,7 @@ func (r *run) onlySavedGaps() []state.BackupGap {
 		// What nodes have reported may be outdated in a backup, because a new report alone causes no new one. If the
 		// data has joined a set since, unknownUploads finds that.
 		followsReport := g.Cause == state.GapNotYet || g.Cause == state.GapTooLarge
-		if r.live != nil && followsReport {
+		if r.live != nil && (followsReport || !g.IsMissing()) {
 			return true
 		}
 		return slices.ContainsFunc(live, func(other state.BackupGap) bool { return isSameData(g, other) })

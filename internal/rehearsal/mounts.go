@@ -5,7 +5,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -17,9 +16,6 @@ import (
 
 // A database's files may be in several sets of its node: in one with its volumes, and in others with paths of the
 // machine. All of them are restored into scratch volumes, so a trial never sees a path or a volume of production.
-
-// labelFile is on a snapshot's volume that stands for a single file, which it has under the file's name.
-const labelFile = "meshswarm.path.file"
 
 // maxSettings is the most bytes of a path that is restored for a database although it is not known to have its data.
 const maxSettings = 256 << 20
@@ -90,27 +86,25 @@ func (r *run) locate(
 // mountIn returns the mount for data, if one of the sets has it.
 func mountIn(sets []*state.VolumeSet, d state.Data) (_ restored, ok bool) {
 	for _, s := range sets {
-		for _, volume := range s.Volumes {
-			root, isPath := s.Paths[volume]
-			hasPath := isPath && snapshot.Within(d.Path, root)
-			if !hasPath && volume != d.Volume {
-				continue
-			}
-
-			m := restored{set: s, isPath: isPath}
-			m.Mount = mount.Mount{Type: mount.TypeVolume, Source: volume, Target: d.Target, ReadOnly: d.ReadOnly}
-			if below, isBelow := strings.CutPrefix(d.Path, root+"/"); isBelow {
-				m.setSubpath(below)
-			}
-			return m, true
+		volume, rest := d.Volume, "."
+		if d.Path != "" {
+			volume, rest = s.MemberAt(d.Path)
 		}
+		if !slices.Contains(s.Volumes, volume) {
+			continue
+		}
+
+		m := restored{set: s, isPath: d.Path != ""}
+		m.Mount = mount.Mount{Type: mount.TypeVolume, Source: volume, Target: d.Target, ReadOnly: d.ReadOnly}
+		m.setSubpath(rest)
+		return m, true
 	}
 
 	return restored{}, false
 }
 
 func (m *restored) setSubpath(subpath string) {
-	if subpath != "" {
+	if path.Clean(subpath) != "." {
 		m.VolumeOptions = &mount.VolumeOptions{Subpath: subpath}
 	}
 }
@@ -144,7 +138,7 @@ func (r *run) openMounts(ctx context.Context, d *Database) {
 		if len(in.Headers) == 0 || !in.Headers[0].Has(m.Source) {
 			continue
 		}
-		isFile := func(v snapshot.Volume) bool { return v.Name == m.Source && v.Labels[labelFile] == "true" }
+		isFile := func(v snapshot.Volume) bool { return v.Name == m.Source && v.Labels[snapshot.LabelFile] == "true" }
 		if slices.ContainsFunc(in.Headers[0].Volumes, isFile) {
 			m.setSubpath(path.Base(m.set.Paths[m.Source]))
 		}

@@ -19,6 +19,7 @@ import (
 // addSet adds a set of the database to the state, and uploads its entries. Those of directories end with a slash.
 func (w *world) addSet(s *state.VolumeSet, entries ...string) {
 	s.Holder, s.Policy = "node", state.BackupPolicy(nil)
+	s.HolderName = "n1"
 	s.Users = []state.VolumeUser{{Service: "db", Slot: 1}}
 	w.others = append(w.others, s)
 
@@ -39,7 +40,7 @@ func (w *world) addSet(s *state.VolumeSet, entries ...string) {
 	for _, name := range s.Volumes {
 		v := snapshot.Volume{Name: name}
 		if path.Ext(s.Paths[name]) != "" {
-			v.Labels = map[string]string{labelFile: "true"}
+			v.Labels = map[string]string{snapshot.LabelFile: "true"}
 		}
 		h.Volumes = append(h.Volumes, v)
 	}
@@ -162,6 +163,28 @@ func TestDatabaseIsFoundWhereverItsFilesAre(t *testing.T) {
 				t.Errorf("got %+v, want that %s is started", report, c.part)
 			}
 		})
+	}
+}
+
+// RabbitMQ finds its files only under the host name that a recovery gives it.
+func TestTrialHasTheHostnameOfItsSlot(t *testing.T) {
+	inStack := map[string]string{state.LabelStack: "shop"}
+	for name, c := range map[string]struct {
+		labels    map[string]string
+		own, want string
+	}{
+		"in a stack":  {labels: inStack, want: "inherited"},
+		"its own":     {labels: inStack, own: "mq", want: "mq"},
+		"in no stack": {}, // each task has another
+	} {
+		w := newWorld(t)
+		w.labels, w.spec.Hostname = c.labels, c.own
+		w.others = []state.Object{&state.Task{ID: "task", ServiceID: "db", Slot: 1, Hostname: "inherited"}}
+
+		w.history().verify()
+		if got := w.started[0].spec().Hostname; got != c.want {
+			t.Errorf("%s: the host name is %q, want %q", name, got, c.want)
+		}
 	}
 }
 

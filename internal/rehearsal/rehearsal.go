@@ -114,7 +114,7 @@ func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
 			check(ownapi.Part{Kind: ownapi.PartImages}, func(p *ownapi.Part) { r.checkImages(ctx, p) })
 		}
 		for _, s := range offSiteSets(r.saved) {
-			check(partOf(r.saved, s), func(p *ownapi.Part) { r.checkSet(ctx, s, p) })
+			check(partOf(s), func(p *ownapi.Part) { r.checkSet(ctx, s, p) })
 		}
 		r.reportGaps(&report)
 	}

@@ -30,8 +30,8 @@ func (r *run) startDatabases(
 		}
 		switch {
 		case outcome.Failure != "":
-			remedy := "restore it with " + r.command("restore", s, "--as NAME") + " to look at its files, or " +
-				"upload a new snapshot with " + r.command("snapshot", s)
+			remedy := "restore it with " + command("restore", s, "--as NAME") + " to look at its files, or " +
+				"upload a new snapshot with " + command("snapshot", s)
 			fail(p, remedy, "%s: %s", d.Service(), outcome.Failure)
 			p.Node = outcome.Node
 			return nil

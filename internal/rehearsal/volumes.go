@@ -26,21 +26,23 @@ func staysOnSite(s *state.VolumeSet) bool {
 }
 
 // partOf returns the part of the report for a set, without a result.
-func partOf(v state.View, s *state.VolumeSet) ownapi.Part {
-	name := (&state.VolumeSet{Volumes: ownapi.Members(s, s.Volumes)}).Name()
-	if holder := v.Node(s.Holder); s.InPlace && holder != nil {
-		name += " on " + holder.Name()
+func partOf(s *state.VolumeSet) ownapi.Part {
+	p := ownapi.Part{Kind: ownapi.PartVolumes, Name: s.Name()}
+	if s.InPlace {
+		p.Name += " on " + s.HolderName
 	}
-	return ownapi.Part{Kind: ownapi.PartVolumes, Name: name}
+	return p
 }
 
-// command returns a subcommand of `meshswarm volume` for a set, in backquotes.
-func (r *run) command(verb string, s *state.VolumeSet, flags ...string) string {
-	words := []string{"meshswarm volume", verb, s.Volumes[0]}
-	if holder := r.saved.Node(s.Holder); s.InPlace && holder != nil {
-		words = append(words, "--node", holder.Name())
+// command returns a subcommand of `meshswarm volume` for a set, in backquotes. Viewers see it, so it has no path.
+func command(verb string, s *state.VolumeSet, flags ...string) string {
+	ref := s.Volumes[0]
+	if s.InPlace {
+		ref += "@" + s.HolderName
 	}
-	return "`" + strings.Join(append(words, flags...), " ") + "`"
+
+	words := append([]string{"meshswarm volume", verb, ref}, flags...)
+	return "`" + strings.Join(words, " ") + "`"
 }
 
 // storeOf returns the swarm's store, or the one that a service has named.
@@ -67,7 +69,7 @@ func (r *run) checkSet(ctx context.Context, s *state.VolumeSet, p *ownapi.Part) 
 
 	r.stopIfBusy(err)
 	if errors.Is(err, snapshot.ErrDamaged) {
-		fail(p, r.remedyDamage(s), "%v", err)
+		fail(p, remedyDamage(s), "%v", err)
 	} else if err != nil {
 		fail(p, remedyStore, "%v", err)
 	}
@@ -81,9 +83,9 @@ func (r *run) checkSet(ctx context.Context, s *state.VolumeSet, p *ownapi.Part) 
 	}
 }
 
-func (r *run) remedyDamage(s *state.VolumeSet) string {
+func remedyDamage(s *state.VolumeSet) string {
 	return "find out what changes the store's objects, delete a damaged object from the store, upload a new snapshot " +
-		"with " + r.command("snapshot", s) + ", and remove those that stay damaged with its --remove"
+		"with " + command("snapshot", s) + ", and remove those that stay damaged with its --remove"
 }
 
 // inspect returns what its store has of a set.
@@ -114,10 +116,10 @@ func (r *run) checkSetOnce(ctx context.Context, s *state.VolumeSet, p *ownapi.Pa
 			stamp(gap.To)))
 	}
 	for _, damage := range in.Damage {
-		fail(p, r.remedyDamage(s), "%s", damage)
+		fail(p, remedyDamage(s), "%s", damage)
 	}
 	if len(in.Headers) == 0 {
-		fail(p, r.command("snapshot", s)+" uploads one, or says why it cannot", "the store has no snapshot of it")
+		fail(p, command("snapshot", s)+" uploads one, or says why it cannot", "the store has no snapshot of it")
 		return nil
 	}
 	r.checkNewest(s, in, p)
@@ -156,18 +158,18 @@ func (r *run) checkNewest(s *state.VolumeSet, in *snapshot.Inspection, p *ownapi
 	}
 	isListed := slices.ContainsFunc(in.Headers, func(h snapshot.Header) bool { return h.ID == sent.Snapshot })
 	if sent.Snapshot != "" && !isListed && h.Time.Before(sent.Taken) {
-		fail(p, r.remedyDamage(s), "the newest snapshot, %s of %s, is missing", sent.Snapshot, stamp(sent.Taken))
+		fail(p, remedyDamage(s), "the newest snapshot, %s of %s, is missing", sent.Snapshot, stamp(sent.Taken))
 	}
 	if len(in.Damage) == 0 && sent.Following && sent.WAL.After(in.Latest) { // otherwise WAL may be an estimate
-		fail(p, r.remedyDamage(s), "the end of the WAL is missing: it was uploaded until %s, and ends at %s",
+		fail(p, remedyDamage(s), "the end of the WAL is missing: it was uploaded until %s, and ends at %s",
 			stamp(sent.WAL), stamp(in.Latest))
 	}
 	if sent.Snapshot == h.ID && sent.Taken.After(p.Time) { // the files had not changed by then
 		p.Time = sent.Taken.UTC()
 	}
-	if lacking := slices.DeleteFunc(neededVolumes(r.saved, s), h.Has); len(lacking) > 0 {
-		fail(p, "upload a new one with "+r.command("snapshot", s),
-			"the newest snapshot, %s, lacks %s", h.ID, strings.Join(ownapi.Members(s, lacking), ", "))
+	for _, volume := range slices.DeleteFunc(neededVolumes(r.saved, s), h.Has) {
+		fail(p, "upload a new one with "+command("snapshot", s), "the newest snapshot, %s, lacks %s", h.ID,
+			s.Member(volume))
 	}
 }
 

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -56,9 +55,7 @@ func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []stat
 		c.Following = c.Following && holderRuns && c.Err == ""
 		add := func(volumes []string) {
 			b := backupOf(s, volumes, c, now)
-			if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == s.Holder }); s.InPlace && i >= 0 {
-				b.Node = cmp.Or(nodes[i].Description.Hostname, s.Holder)
-			}
+			b.Node = s.HolderName
 			b.MayBeNewer = !s.HasFinal(state.OffSite) && health.StoreMayBeNewer(s, nodes)
 			if !stats.Restored.IsZero() { // the swarm only reads the store
 				b.Every = 0
@@ -96,8 +93,8 @@ func withGaps(backups []statusBackup, gaps []state.BackupGap) []statusBackup {
 		}
 
 		name := g.Name
-		if g.Cause == state.GapDropped {
-			name = g.Service + ":" + name
+		if name == "" || g.Cause == state.GapDropped { // viewers get no paths of a machine
+			name = g.Service + ":" + g.Target
 		}
 		backups = append(backups, statusBackup{Volumes: []string{name}, Node: g.Node, LeftOut: g.Why()})
 	}
@@ -107,7 +104,10 @@ func withGaps(backups []statusBackup, gaps []state.BackupGap) []statusBackup {
 
 // backupOf describes volumes of a set that have the backup c in the off-site store.
 func backupOf(s *state.VolumeSet, volumes []string, c state.VolumeCopy, now time.Time) statusBackup {
-	b := statusBackup{Volumes: ownapi.Members(s, volumes), WAL: c.Following}
+	b := statusBackup{WAL: c.Following}
+	for _, volume := range volumes {
+		b.Volumes = append(b.Volumes, s.Member(volume))
+	}
 	b.sentWAL = !c.WAL.IsZero() || slices.Contains(volumes, s.Status.WAL)
 	if b.WAL {
 		b.Every = seconds(walLag)

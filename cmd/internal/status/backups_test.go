@@ -104,14 +104,11 @@ func TestCostOfPathsAndGaps(t *testing.T) {
 	now := time.Now()
 	inPlace := func(holder, volume string, paths map[string]string) *state.VolumeSet {
 		return &state.VolumeSet{
-			InPlace: true, Holder: holder, Volumes: []string{volume}, Paths: paths, Policy: state.BackupPolicy(nil),
+			InPlace: true, HolderName: "n" + holder, Volumes: []string{volume}, Paths: paths,
+			Policy: state.BackupPolicy(nil),
 			Users:  []state.VolumeUser{{Service: "app"}},
 			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: "a", Taken: now.Add(-5 * time.Minute)}},
 		}
-	}
-	nodes := []swarm.Node{
-		{ID: "1", Description: swarm.NodeDescription{Hostname: "n1"}},
-		{ID: "2", Description: swarm.NodeDescription{Hostname: "n2"}},
 	}
 	stats := ownapi.Stats{
 		VolumeSets: []*state.VolumeSet{
@@ -128,11 +125,11 @@ func TestCostOfPathsAndGaps(t *testing.T) {
 	}
 
 	var out strings.Builder
-	printBackups(&out, statusBackups(nodes, stats, now))
+	printBackups(&out, statusBackups(nil, stats, now))
 
 	const want = `
 VOLUMES | OFF-SITE UPLOADS | LOSING ALL MACHINES NOW COSTS
-/mnt/media on n1 | none | everything, because it is outside the project; 'x-backup: true' includes it
+/mnt/media on n1 | none | everything, because it is outside the project; 'x-backup: true' on the mount includes it
 /srv/db on n1 | every 1h | the last 5m
 copied | none | everything, because service app exempts it with 'x-backup: false'
 spool on n1 | every 1h | the last 5m

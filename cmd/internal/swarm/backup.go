@@ -24,15 +24,16 @@ import (
 const PassphraseUsage = "File with the passphrase or key, - for standard input (default: ask on the terminal)"
 
 const backupDescription = "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of " +
-	"its state after each change, and\nof the volumes of all stacks every hour. They include the images that no " +
-	"registry has, and large project paths.\nRun it again to change the credentials, with the same key= line " +
+	"its state after each change, and\nof the volumes and project paths of all services every hour. They " +
+	"include the images that no registry has.\nRun it again to change the credentials, with the same key= line " +
 	"and passphrase. To change those, use --stop first.\n" +
 	"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +
 	"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
 	"others.\n`meshswarm restore` restores the swarm from either.\n" +
 	"--verify reads the off-site backup, and starts its databases in scratch space, without a network. " +
 	"With --outside and\n--passphrase-file, it reads the backup with your own keys instead, and needs no " +
-	"swarm. It exits with 1 if it fails."
+	"swarm. It exits with 1 if it fails,\nas it does if the backup lacks data of a service that " +
+	"`x-backup: false` does not exempt."
 
 // BackupCommand is `backup`.
 func BackupCommand(p *command.Program) *cli.Command {

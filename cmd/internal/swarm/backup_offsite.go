@@ -136,7 +136,7 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 	var uploaded []string
 	for _, s := range stats.VolumeSets {
 		if s.Policy.OffSite != "" {
-			uploaded = append(uploaded, ownapi.Members(s, s.Volumes)...)
+			uploaded = append(uploaded, s.Members()...)
 		}
 	}
 	if included.Volumes {
@@ -156,6 +156,8 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 		stats.BackupGaps = slices.DeleteFunc(stats.BackupGaps, isUploading)
 	}
 	if len(uploaded) > 0 {
+		slices.Sort(uploaded)
+		uploaded = slices.Compact(uploaded) // several nodes may each have their own
 		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm volume ls` shows their ages): %s\n",
 			health.OneLine(strings.Join(uploaded, ", ")))
 	}

@@ -140,7 +140,7 @@ const (
 		Pace{Starved RaftWrite Elections}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service Node Target Size Pending Err:t =Reasons}
+		Backups{Last Err:t =Reasons} BackupGaps{Cause Name:r Service Node Target Size Pending Err:t =Reasons}
 		Rollbacks{*:t} =Reasons StopFirst Restored StoresWritable OnHold
 		Verification{Every Due Last Passed Took Age Err:t Remedy:t Unstarted:t =Reasons}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}

@@ -19,11 +19,12 @@ import (
 //	Err:t        what Shown leaves of a message, or of each in a list
 //	Err:f        what Shown leaves of a text that is always another program's
 //	Source:n     a string that is the name of an object, and not a path
+//	Name:r       any string but an absolute path
 //	=Spec.Labels where the object has the reason.Table for its messages: in a string, or among labels
 type List string
 
 // The kinds of fields that are not passed on as they are.
-const kindLabels, kindText, kindForeign, kindName = "l", "t", "f", "n"
+const kindLabels, kindText, kindForeign, kindName, kindRelative = "l", "t", "f", "n", "r"
 
 // fields is a parsed List.
 type fields struct {
@@ -117,6 +118,8 @@ func (texts *filter) reduceString(f *fields, s string) (string, bool) {
 		return Shown(reason.Foreign(s)), true
 	case kindName:
 		return s, objectName.MatchString(s)
+	case kindRelative:
+		return s, !strings.HasPrefix(s, "/")
 	}
 	return withoutLogin(s), f.takesScalar()
 }
