@@ -59,7 +59,7 @@ func (m *membership) buildExecutor() (err error) {
 		Images:         m.images,
 		Pulling:        m.images.Fetching,
 		VolumesChanged: func() { m.facts.VolumesChanged() },
-		Admit:          func(ctx context.Context, t state.AssignedTask) error { return m.ledger.Admit(ctx, t) },
+		Admit:          m.admit,
 		Removing:       func(name string) func() { return m.ledger.Removing(name) },
 		Incomplete:     func() []string { return m.disk.Incomplete() },
 		Answered:       func(err error) { m.facts.Watch.Answered(err) },
@@ -117,6 +117,14 @@ func (m *membership) buildWorker() (err error) {
 		Leaderless:     &task.Leaderless{Assignments: m.assignments.Get, UnnamedVolumes: m.executor.UnnamedVolumes},
 	})
 	return err
+}
+
+// admit implements docker.Config.Admit.
+func (m *membership) admit(ctx context.Context, t state.AssignedTask) error {
+	if err := m.volumes.Admit(ctx, t); err != nil {
+		return err
+	}
+	return m.ledger.Admit(ctx, t)
 }
 
 // permit implements task.Config.Permit: it returns an error while volumes, other containers or host ports keep a task

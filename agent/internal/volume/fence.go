@@ -271,7 +271,8 @@ func mounts(t state.AssignedTask, s *state.VolumeSet, hostname string) bool {
 		return true
 	}
 	node := swarm.NodeDescription{Hostname: hostname}
-	if mountsPath(t, s, node) {
+	keepsUnnamed := s.UsedBy(&t.Task) && slices.ContainsFunc(s.Volumes, state.IsKept)
+	if keepsUnnamed || mountsPath(t, s, node) {
 		return true
 	}
 	names := state.TaskVolumes(&t.Task, t.Spec.ContainerSpec, t.ServiceLabels, node)

@@ -2,8 +2,9 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -55,10 +56,45 @@ func (n *Node) awaitRestore(t state.AssignedTask, a state.Assignments) error {
 	for _, s := range a.VolumeSets {
 		isTarget := s.InPlace && s.Change != nil && s.Change.To == self
 		if isTarget && mounts(t, &s, a.Nodes[self].Hostname) {
-			return task.Temporary(reason.Errorf("waits for the restore of %s", strings.Join(s.Volumes, ", ")))
+			return task.Temporary(reason.Errorf("waits for the restore of %s", s.PublicName()))
 		}
 	}
 	return nil
+}
+
+// Admit returns a temporary error while a task would create something empty in the place of an InPlace set's data: a
+// member that is being restored, or a path that has snapshots and has vanished. Call it before the task's container is
+// created.
+func (n *Node) Admit(ctx context.Context, t state.AssignedTask) error {
+	a, _ := n.assignments()
+	if err := n.awaitRestore(t, a); err != nil {
+		return err
+	}
+
+	wait, limited := state.VolumeWait(&state.Service{Spec: serviceSpec(t)})
+	if limited && (wait <= 0 || time.Since(t.Task.CreatedAt) >= wait) {
+		return nil
+	}
+
+	self := a.Nodes[n.cfg.NodeID].Hostname
+	for _, m := range t.Binds(swarm.NodeDescription{Hostname: self}) {
+		for _, s := range a.VolumeSets {
+			name, _ := s.MemberAt(m.Source)
+			if name == "" || s.Holder != n.cfg.NodeID || !s.HasSnapshots() {
+				continue
+			}
+			if _, err := n.diskOf(&s).Describe(ctx, []string{name}); errors.Is(err, disk.ErrNoVolume) {
+				return task.Temporary(whyPathVanished(s.Paths[name], self).Err())
+			}
+		}
+	}
+	return nil
+}
+
+func whyPathVanished(path, node string) reason.Message {
+	return reason.Sprintf("waits for %s, which had data and has vanished from node %s: continue from a snapshot with "+
+		"`meshswarm volume restore %s`, or create it there to start empty", reason.Private(path), node,
+		reason.Private(path+"@"+node)).As(reason.VolumeVanished)
 }
 
 // leaveInPlace is the job of a former holder of an InPlace set. It keeps all its files.

@@ -7,6 +7,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,6 +27,34 @@ func TestTasksWaitForTheRestoreOfTheirPath(t *testing.T) {
 		}
 		if err := n.awaitRestore(task, a); (err != nil) != waits {
 			t.Errorf("a task with %s gets %v, want it to wait: %v", source, err, waits)
+		}
+	}
+}
+
+func (d *fakeDisk) WithPaths(map[string]string) Disk { return d }
+
+func TestVanishedPathIsNotCreatedAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		missing          error
+		snapshot, source string
+		waits            bool
+	}{
+		"it has vanished":     {disk.ErrNoVolume, "a", "/shop/data", true},
+		"a mount inside it":   {disk.ErrNoVolume, "a", "/shop/data/sub", true},
+		"it exists":           {nil, "a", "/shop/data", false},
+		"it has no snapshots": {disk.ErrNoVolume, "", "/shop/data", false},
+		"another path":        {disk.ErrNoVolume, "a", "/shop/logs", false},
+	} {
+		n := &Node{cfg: Config{NodeID: "self", Disk: &fakeDisk{missing: c.missing}}}
+		n.assigned = holding(func(_ *state.Assignments, s *state.VolumeSet) {
+			s.InPlace, s.Paths = true, map[string]string{"data-1": "/shop/data"}
+			s.Copies = []state.VolumeCopy{{Node: state.OffSite, Snapshot: c.snapshot}}
+		})
+
+		var task state.AssignedTask
+		task.Spec.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeBind, Source: c.source}}}
+		if err := n.Admit(t.Context(), task); (err != nil) != c.waits {
+			t.Errorf("%s: the task gets %v, want it to wait: %v", name, err, c.waits)
 		}
 	}
 }
