@@ -210,6 +210,29 @@ func TestVanishedPathHasNoSnapshot(t *testing.T) {
 	}
 }
 
+func TestEmptyDirectoryInPlaceOfPath(t *testing.T) {
+	t.Parallel()
+	n, home, base := newTestNode(t), makeFiles(t, t.TempDir(), "data/a"), t.TempDir()
+	capture := func() error {
+		o := CaptureOptions{Volumes: data, Dir: base, Parent: Base(base), Budget: time.Minute}
+		if _, err := n.at(home+"/data").Capture(t.Context(), o, snapshot.NewEncoder(io.Discard)); err != nil {
+			return err
+		}
+		return KeepBase(base, "parent")
+	}
+
+	check(t, capture(), os.Rename(home+"/data", home+"/away"), os.Mkdir(home+"/data", 0o755))
+	if capture() == nil {
+		t.Error("the empty directory has a snapshot")
+	}
+
+	makeFiles(t, home, "data/b")
+	check(t, capture(), os.Remove(home+"/data/b"))
+	if err := capture(); err != nil {
+		t.Errorf("a directory whose last file was deleted has no snapshot: %v", err)
+	}
+}
+
 func TestWritersOfPath(t *testing.T) {
 	t.Parallel()
 	n := newTestNode(t).with(nil)

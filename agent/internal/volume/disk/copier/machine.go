@@ -34,9 +34,14 @@ func (v *Volume) leavesOut(name string, st *unix.Stat_t) bool {
 
 // visitRoot scans a volume, or a path of the machine.
 func (s *scanner) visitRoot(v Volume) error {
+	s.rootID = 0
 	if v.File != "" {
 		return s.visitFile(v)
 	}
+	if err := s.checkSameRoot(v); err != nil {
+		return err
+	}
+
 	if err := s.visit(unix.AT_FDCWD, v.Dir+"/.", v.Name, Owner{}); err != nil || !v.Machine {
 		return err
 	}
@@ -45,6 +50,34 @@ func (s *scanner) visitRoot(v Volume) error {
 	var st unix.Stat_t
 	if unix.Stat(v.Dir, &st) != nil || st.Nlink == 0 {
 		return fmt.Errorf("read %q: it was removed meanwhile", v.Name)
+	}
+	return nil
+}
+
+// checkSameRoot fails if another, empty directory has taken the place of a path that had files. That is what remains of
+// a disk that is not mounted, and what an engine creates for a missing path.
+func (s *scanner) checkSameRoot(v Volume) error {
+	if !v.Machine {
+		return nil
+	}
+	if err := s.removeBefore(v.Name); err != nil {
+		return err
+	}
+
+	var st unix.Statx_t
+	isEmpty, err := isEmptyDir(v.Dir)
+	if err != nil || unix.Statx(unix.AT_FDCWD, v.Dir, 0, unix.STATX_INO|unix.STATX_BTIME, &st) != nil {
+		return nil // the scan reports what it cannot read
+	}
+	id := hashBlock(fmt.Append(nil, st.Ino, st.Btime.Sec, st.Btime.Nsec)) // inodes are used again
+
+	hadFiles := s.base.path == v.Name && s.base.signature != 0
+	switch {
+	case !isEmpty:
+		s.rootID = id
+	case hadFiles && s.base.signature != id:
+		return fmt.Errorf("an empty directory has replaced %q, which had files: mount its disk, restore it with "+
+			"`meshswarm volume restore`, or put a file there to go on without them", v.Name)
 	}
 	return nil
 }

@@ -56,6 +56,8 @@ type scanner struct {
 	meter  *meter
 
 	volume Volume
+	// rootID, unless 0, identifies a directory of the machine that has files. It is the signature of its record.
+	rootID uint64
 	// trusted is set if the volume's file system updates a file's times with each change.
 	trusted bool
 	links   map[inode]*linked
@@ -337,6 +339,9 @@ func (s *scanner) describe(f *file, path string, parent Owner) (*snapshot.Entry,
 func (s *scanner) emit(f *file, e *snapshot.Entry) error {
 	s.buf = snapshot.AppendEntry(s.buf[:0], e)
 	r := record{path: e.Path, entry: xxhash.Sum64(s.buf), blocks: e.Blocks()}
+	if e.Path == s.volume.Name {
+		r.signature = s.rootID
+	}
 	id := inode{uint64(f.stat.Dev), f.stat.Ino}
 	if first := s.links[id]; e.Type == snapshot.HardLink {
 		r.entry += 3*first.hash + id.number // the receiver links again when the first name may have another file
