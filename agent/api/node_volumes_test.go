@@ -123,3 +123,22 @@ func TestSwarmVolumes(t *testing.T) {
 		t.Errorf("a node that is down: %s", text)
 	}
 }
+
+// A node goes on reporting a volume that its engine has lost, until a user gives it up.
+func TestRemoveVanishedVolume(t *testing.T) {
+	fc, c := startManager(t)
+	create(t, c, spec("db", withMount(mount.Mount{Type: mount.TypeVolume, Source: "gone", Target: "/data"})))
+	n := fc.store.View().Node(testNode).Clone()
+	n.Volumes = []state.Volume{{Name: "gone", Service: "db", Slot: 1}}
+	fc.change(t, n)
+
+	if _, code, text := volumeCall(t, c, "DELETE", "/gone", url.Values{"node": {"node2"}}, ""); code != 404 {
+		t.Errorf("on another node: got %d %s, want 404", code, text)
+	}
+
+	_, code, text := volumeCall(t, c, "DELETE", "/gone", url.Values{"node": {"node1"}}, "")
+	asked := strings.Join(fc.asked, "\n")
+	if code >= 300 || !strings.Contains(asked, "remove "+testNode+" gone") {
+		t.Errorf("got %d %s, want the node to give it up; the requests were:\n%s", code, text, asked)
+	}
+}

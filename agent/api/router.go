@@ -344,6 +344,9 @@ func (s *Server) writeError(w *statusRecorder, r *http.Request, version string, 
 		err = apierr.Invalid("request body is larger than %d bytes", tooLarge.Limit)
 	}
 	code := httpstatus.FromError(err)
+	if answered, ok := err.(*engineError); ok {
+		code = answered.code
+	}
 	if code == http.StatusInternalServerError && r.Context().Err() == nil {
 		s.log.Warn("request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 	}

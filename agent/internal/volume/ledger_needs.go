@@ -199,10 +199,13 @@ func (l *Ledger) whyVanished(a state.Assignments, name string) reason.Message {
 		back = "bring it back"
 	}
 
-	// Without --node, `volume rm` could hit another node's volume of this name. Only a kept volume's is unique.
+	// A task creates the volume for its stack, unlike `volume create`. But that command keeps the snapshots, and it
+	// also works with a leader of 0.6, which names no service that awaits the volume.
 	empty := "meshswarm volume create --node " + node + " " + name
 	if state.IsKept(name) {
 		empty = "meshswarm volume rm --force " + name
+	} else if !l.isRestorable(a, name) && len(l.edit(nil)[name].AwaitedBy) > 0 {
+		empty = "meshswarm volume rm --node " + node + " " + name
 	}
 
 	return reason.Sprintf("waits for its volume %s, which had data and has vanished from node %s: %s, or start empty "+

@@ -195,6 +195,21 @@ func TestHolderCreatesNoVolumeWithSnapshots(t *testing.T) {
 	}
 }
 
+func TestRemedyForVanishedVolume(t *testing.T) {
+	for want, silent := range map[string]error{
+		"`meshswarm volume rm --node n1 data`":     nil,
+		"`meshswarm volume create --node n1 data`": errors.New("the leader has no such route"),
+	} {
+		l := newLedgerTest(t)
+		l.silent = silent
+		l.engine.lose("data")
+
+		if err := l.Admit(t.Context(), l.task); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("Admit() = %v, want the remedy %s", err, want)
+		}
+	}
+}
+
 func TestTasksThatNeedNoKeptVolume(t *testing.T) {
 	for name, change := range map[string]func(*ledgerTest){
 		"another slot": func(l *ledgerTest) { l.task.Task.Slot = 2 },
