@@ -103,6 +103,7 @@ POST /networks/create  POST /networks/prune  POST /networks/app/connect  POST /n
 DELETE /networks/app  POST /volumes/create  POST /volumes/prune  PUT /volumes/data  DELETE /volumes/data
 GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET /containers/c0ffee/stats
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  GET /distribution/nginx/json
+DELETE /containers/c0ffee
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 GET /meshswarm/managers
 POST /meshswarm/images/plan  POST /meshswarm/images/bases  POST /meshswarm/images/i/tag  POST /meshswarm/images/record

@@ -99,7 +99,8 @@ func (c *setCheck) holder() {
 		severity, command := Error, "meshswarm volume restore "+c.Ref()
 		text := "is on " + c.name(c.Holder) + ", which is lost"
 		if c.InPlace {
-			text = "is on " + c.HolderName + ", which is lost (`meshswarm volume rm --force " + c.Ref() + "` gives it up)"
+			text = "is on " + c.HolderName + ", which is lost (`meshswarm volume rm --force " + c.Ref() +
+				"` gives it up)"
 		}
 		if c.Problem != "" {
 			text += ", and " + c.Problem

@@ -57,17 +57,9 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				state.LabelVolumeBackup, state.LabelMountBackup+"TARGET")
 			return apierr.Invalid("unknown label %s: for volumes there are %s, %s", k, state.LabelVolumeWait,
 				strings.ReplaceAll(strings.Join(others, ", "), volumeLabels, "."))
-		case k == state.LabelUpdateSnapshot && value == state.SnapshotOptional:
-		case k == state.LabelUpdateSnapshot:
-			return apierr.Invalid("invalid label %s=%q: must be %s", k, value, state.SnapshotOptional)
-		case k == state.LabelUpdateTimeout:
-			if d, err := time.ParseDuration(value); err != nil || d < state.MinUpdateTimeout {
-				return apierr.Invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",
-					k, value, state.MinUpdateTimeout)
-			}
-		case k == state.LabelUpdateOrder:
-			if value != state.OrderAuto {
-				return apierr.Invalid(`invalid label %s=%q: must be "auto"; --update-order sets the others`, k, value)
+		case k == state.LabelUpdateSnapshot, k == state.LabelUpdateTimeout, k == state.LabelUpdateOrder:
+			if err := validateUpdateLabel(k, value); err != nil {
+				return err
 			}
 		case k == state.LabelWeb:
 			if err := validateSites(s); err != nil {
@@ -118,6 +110,26 @@ func validatePathLabel(labels map[string]string, key string) error {
 
 	if !isList {
 		return apierr.Invalid(`invalid label %s=%q: must list absolute paths, such as ["/srv/conf"]`, key, labels[key])
+	}
+	return nil
+}
+
+// validateUpdateLabel checks one of the labels that say how a service is updated.
+func validateUpdateLabel(k, value string) error {
+	switch k {
+	case state.LabelUpdateSnapshot:
+		if value != state.SnapshotOptional {
+			return apierr.Invalid("invalid label %s=%q: must be %q", k, value, state.SnapshotOptional)
+		}
+	case state.LabelUpdateTimeout:
+		if d, err := time.ParseDuration(value); err != nil || d < state.MinUpdateTimeout {
+			return apierr.Invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",
+				k, value, state.MinUpdateTimeout)
+		}
+	case state.LabelUpdateOrder:
+		if value != state.OrderAuto {
+			return apierr.Invalid(`invalid label %s=%q: must be "auto"; --update-order sets the others`, k, value)
+		}
 	}
 	return nil
 }
