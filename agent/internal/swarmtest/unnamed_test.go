@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -72,4 +73,39 @@ func TestUnnamedVolumeFailsOver(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A task whose directory is back still waits for its unnamed volume.
+func TestRestoredDirectoryWaitsForUnnamedVolume(t *testing.T) {
+	Run(t, oneManager, func(s *Swarm) {
+		s.KeepBackups()
+		first, origin := deployUnnamed(s, func(spec *swarm.ServiceSpec) {
+			spec.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{
+				Type: mount.TypeBind, Source: "/srv/shop/data", Target: "/data/db",
+				BindOptions: &mount.BindOptions{CreateMountpoint: true},
+			}}
+		})
+		s.Pass(2 * time.Minute)
+
+		s.PowerOff()
+		next := s.Recover(oneManager)
+		next.RemoveLostNodes()
+		for _, set := range next.View().VolumeSets() {
+			if set.InPlace {
+				to := ownapi.Failover{Node: next.Workers[0].ID}
+				_, err := next.Leader().API().FailOver(next.Context(), ownapi.ExactRef(set), to)
+				s.Must(err)
+			}
+		}
+
+		next.Pass(5 * time.Minute)
+		if started := next.Containers("app"); len(started) > 0 {
+			s.Fatalf("a task has started without volume %s", first.Mount(unnamedData).Source)
+		}
+
+		s.Must(next.RestoreVolumes())
+		if got := next.AwaitRunning("app", 1)[0].Mount(unnamedData).Found.Origin; got != origin {
+			s.Errorf("the task starts with the files since %q, want those since %q", got, origin)
+		}
+	})
 }

@@ -44,7 +44,7 @@ func (m *Map) MayTie(r *Spec) bool {
 // loose, or their wait is over. A task that was created for one node can only be tied by a volume set.
 func (m *Map) Ties(r *Spec, t *state.Task) []Tie {
 	if tie := m.restoreTie(r, t); tie.Exists() {
-		return []Tie{tie}
+		return []Tie{m.besideRestored(r, t, tie)}
 	}
 	if hold := m.awaitsUnnamed(t); hold.Exists() {
 		return append([]Tie{hold}, m.dataTies(r, t)...)

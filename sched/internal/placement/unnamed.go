@@ -124,6 +124,30 @@ func (m *Map) besideSet(r *Spec, t *state.Task, set Tie) Tie {
 	return m.tie(at, s)
 }
 
+// besideRestored returns the tie of a task whose data in place was restored on another node. The task waits until the
+// kept volumes that it needs are there, too.
+func (m *Map) besideRestored(r *Spec, t *state.Task, restored Tie) Tie {
+	s := m.services[t.ServiceID]
+	if s == nil || !restored.Hold.Empty() {
+		return restored
+	}
+
+	if hold := m.awaitsUnnamed(t); hold.Exists() && hold.Wait == 0 {
+		return hold
+	}
+	if lost := m.lostKept(r, t); !lost.hold.Empty() {
+		return m.tie(lost, s)
+	}
+
+	to := restored.Places[0].Node
+	for _, set := range m.sets {
+		if set.MovesWith(t) && set.Holder != to.ID && set.IsAwaitedBy(&s.Spec) && !m.nodes[set.Holder].Answers() {
+			return awaitsRestore(set)
+		}
+	}
+	return restored
+}
+
 // awaitsUnnamed holds a task back while the kept volumes of its slot are moving, or may have to.
 func (m *Map) awaitsUnnamed(t *state.Task) Tie {
 	for _, s := range m.sets {
@@ -139,8 +163,7 @@ func (m *Map) awaitsUnnamed(t *state.Task) Tie {
 		case !s.Open():
 			return Tie{Hold: m.whyClosed(s, s.Volumes[0])}
 		case restored && s.Policy.Active() && !holder.Answers():
-			return Tie{Hold: reason.Sprintf("waits for its volume %s: `meshswarm volume restore %[1]s` brings it back "+
-				"from the backup", s.Volumes[0])}
+			return awaitsRestore(s)
 		case m.vanishedFrom(s, t) != "":
 			return Tie{Hold: whyVanished(m.vanishedFrom(s, t), holder)}
 		case s.Change != nil && !s.Change.ByHand:
@@ -151,6 +174,11 @@ func (m *Map) awaitsUnnamed(t *state.Task) Tie {
 		}
 	}
 	return m.awaitsExamination(t)
+}
+
+func awaitsRestore(s *state.VolumeSet) Tie {
+	return Tie{Hold: reason.Sprintf("waits for its volume %s: `meshswarm volume restore %[1]s` brings it back from "+
+		"the backup", s.Volumes[0])}
 }
 
 // vanishedFrom returns a volume of an unnamed set that its holder no longer has, and that a task waits for, or "".
