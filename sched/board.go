@@ -242,6 +242,9 @@ func (b *board) setCluster(c *state.Cluster) {
 	if b.cluster != nil && !slices.Equal(b.cluster.LostVolumes, c.LostVolumes) {
 		b.toPlace.retryAll = true
 	}
+	if b.cluster != nil && b.cluster.Spec.Labels[state.LabelRestored] != c.Spec.Labels[state.LabelRestored] {
+		b.toPlace.retryAll = true
+	}
 	if b.cluster.IsOnHold() != c.IsOnHold() {
 		for id := range b.services {
 			b.touch(id)

@@ -388,7 +388,8 @@ func TestViewerStats(t *testing.T) {
 	all.Reasons, all.TroubledSites[0].Reasons, all.LoneImages[0].Reasons, all.Backups.Reasons = "", "", "", ""
 	all.BackupGaps[0].Err, all.BackupGaps[0].Reasons = "", ""
 	all.Verification.Err, all.Verification.Remedy, all.Verification.Unstarted, all.Verification.Reasons = "", "", "", ""
-	all.VolumeSets = nil // TestViewerVolumeSets
+	all.LostVolumes = nil // they include paths
+	all.VolumeSets = nil  // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError, node.Now.Disks[0].Path = "", ""
 	for route, answer := range map[string]any{

@@ -147,10 +147,7 @@ type GapCause string
 // The causes of a BackupGap.
 const (
 	GapStateOnly GapCause = "state-only" // the swarm's backup is off, or includes no volumes
-	GapNoStack   GapCause = "no-stack"   // the volume's services are in no stack, and lack LabelVolumeBackup
 	GapOptedOut  GapCause = "opted-out"  // by LabelVolumeBackup
-	GapPerNode   GapCause = "per-node"   // several nodes may each have a volume with the name
-	GapMayBeLost GapCause = "wait"       // the service has LabelVolumeWait
 	GapNotYet    GapCause = "not-yet"    // the volume's node has not begun with it
 	GapImage     GapCause = "image"      // no registry has the image
 	GapFiles     GapCause = "files"      // a project's files are in an image; Name is their path in the task

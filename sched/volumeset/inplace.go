@@ -136,10 +136,12 @@ func (p *Planner) stillNeeds(s *state.VolumeSet, u state.VolumeUser) bool {
 	}
 
 	// A replica that only reads the files can do with those of another node.
-	return slices.ContainsFunc(s.Volumes, func(name string) bool {
-		return !slices.ContainsFunc(p.View.InPlaceSets(name),
-			func(o *state.VolumeSet) bool { return p.View.Node(o.Holder).Answers() && o.Open() })
-	})
+	_, isRestoredSwarm := p.View.Cluster().Restored()
+	isThere := func(o *state.VolumeSet) bool {
+		return p.View.Node(o.Holder).Answers() && o.Open() && (!isRestoredSwarm || wasRestored(o))
+	}
+	return slices.ContainsFunc(s.Volumes,
+		func(name string) bool { return !slices.ContainsFunc(p.View.InPlaceSets(name), isThere) })
 }
 
 // inPlaceServices returns the services of a set's Users.

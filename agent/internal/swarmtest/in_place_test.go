@@ -22,7 +22,9 @@ func TestRecoveryOfDataInPlace(t *testing.T) {
 
 		agent := Compose(Service("agent", 1))
 		agent.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
-		agent.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "spool", Target: "/spool"}}
+		agent.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{
+			{Type: mount.TypeVolume, Source: "spool", Target: "/spool"},
+		}
 
 		s.KeepBackups()
 		s.Deploy("shop", db, agent)

@@ -270,6 +270,9 @@ func mounts(t state.AssignedTask, s *state.VolumeSet, hostname string) bool {
 	if (s.BackupOnly && s.MovesWith(&t.Task)) || len(s.KeptOf(&t.Task)) > 0 {
 		return true
 	}
+	if s.UsedBy(&t.Task) && slices.ContainsFunc(s.Volumes, state.IsKept) { // no spec names those
+		return true
+	}
 	node := swarm.NodeDescription{Hostname: hostname}
 	keepsUnnamed := s.UsedBy(&t.Task) && slices.ContainsFunc(s.Volumes, state.IsKept)
 	if keepsUnnamed || mountsPath(t, s, node) {

@@ -34,7 +34,8 @@ func CopyCommand(p *command.Program) *cli.Command {
 			"The other is a path on this machine, or - for a tar archive. The rules are those of `docker cp`.\n" +
 			"If no task runs, as in a crash loop or a stopped stack, it copies to or from the service's volumes.",
 		Flags: []cli.Flag{
-			flags.Bool(&c.owners, "archive,a", "Give the copied files to the service's user, if it or its image sets one"),
+			flags.Bool(&c.owners, "archive,a",
+				"Give the copied files to the service's user, if it or its image sets one"),
 			flags.Bool(&c.follow, "follow-link,L", "Follow SOURCE if it is a symbolic link"),
 		},
 		Action: p.OnNodeExactly(2, func(cc *cli.Context, node *client.Client) error {

@@ -109,9 +109,8 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 		case last.Err != "" && last.Kind == state.ChangeRestore && last.Phase == state.PhaseFinishing:
 			return true, fmt.Errorf("the restore of %s has failed: %s", volumes, last.Err)
 		case last.Err != "" && len(set.Paths) > 0:
-			return true, fmt.Errorf("the restore of %s has failed, and has changed nothing: %s\nIf a path is in the way, "+
-				"move it away and repeat the command, or name another directory: `meshswarm volume restore %s "+
-				"--outside FILE --as /DIR`", volumes, last.Err, set.Ref())
+			return true, fmt.Errorf("the restore of %s has failed, and has changed nothing: %s\n"+
+				"While a path's node is lost, --as also needs --outside FILE", volumes, last.Err)
 		case last.Err != "":
 			return true, fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Name(), volumes,
 				last.Err)

@@ -36,7 +36,8 @@ func TestErrorsShowThePath(t *testing.T) {
 
 func TestSnapshotsOfNode(t *testing.T) {
 	var all []ownapi.Snapshot
-	for _, s := range []string{"1 one b", "2 one a", "3 two c", "4 two b"} { // one has gone from a to b, two from b to c
+	// Set one has gone from a to b, and two from b to c.
+	for _, s := range []string{"1 one b", "2 one a", "3 two c", "4 two b"} {
 		f := strings.Fields(s)
 		all = append(all, ownapi.Snapshot{Header: snapshot.Header{ID: f[0], Set: f[1], Node: f[2]}})
 	}

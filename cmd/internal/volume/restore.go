@@ -31,6 +31,8 @@ type restoreOptions struct {
 	// as is the name of a new volume for the snapshot. on is the node for the volume.
 	as, on                string
 	quiet, inPlace, force bool
+	// isPath is set if the argument is a path of a machine.
+	isPath bool
 }
 
 func restoreCommand(p *command.Program) *cli.Command {
@@ -62,13 +64,14 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if r.path != "" && o.inPlace {
+			o.isPath = r.path != ""
+			if o.isPath && o.inPlace {
 				return errPathInPlace
 			}
 
 			name := o.resolve(c.Context, node, r)
 			err = o.restore(c.Context, p, node, name)
-			if r.path != "" {
+			if o.isPath {
 				return r.explain(explainNested(c.Context, p, o.choice, r, err))
 			}
 			if o.choice.file == "" && o.choice.dataDir == "" {
@@ -105,6 +108,9 @@ func (o *restoreOptions) restore(ctx context.Context, p *command.Program, node *
 	// In place, --outside serves only to find the snapshot for --time.
 	choosesSource := c.dataDir != "" || (c.file != "" && c.time == "")
 	needsCatalog := c.file != "" || c.dataDir != "" || c.time != ""
+	if o.isPath && !needsCatalog {
+		needsCatalog = isOnLiveNode(ctx, node, name)
+	}
 	switch {
 	case o.inPlace && (choosesPlace || choosesSource):
 		return errors.New("--in-place can only be combined with --snapshot or --time: the volume's node " +
@@ -113,7 +119,7 @@ func (o *restoreOptions) restore(ctx context.Context, p *command.Program, node *
 		return restoreInPlace(ctx, p, node, name, c)
 	case o.force && (o.as != "" || c.dataDir != ""):
 		return errors.New("--force replaces the volume's node: it cannot be combined with --as or --data-dir")
-	case o.as == "" && !needsCatalog && !isOnLiveNode(ctx, node, name):
+	case o.as == "" && !needsCatalog:
 		f := ownapi.Failover{Node: o.on, Snapshot: c.explicitID(), Force: o.force}
 		return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
 	}

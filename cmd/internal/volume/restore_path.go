@@ -28,11 +28,8 @@ func (o *restoreOptions) resolve(ctx context.Context, node *client.Client, r ref
 		return r.String()
 	}
 
-	api, own := ownapi.New(node), r.volume+"@"+o.on
-	if _, err := api.VolumeSet(ctx, r.volume); ownapi.StatusOf(err) != http.StatusConflict {
-		return r.volume
-	}
-	if _, err := api.VolumeSet(ctx, own); err != nil {
+	own := r.volume + "@" + o.on
+	if set, err := ownapi.New(node).VolumeSet(ctx, own); err != nil || !set.InPlace {
 		return r.volume
 	}
 	return own
@@ -140,7 +137,9 @@ func memberName(v snapshot.Volume) string { return cmp.Or(v.Labels[snapshot.Labe
 
 // explainNested replaces the error for a path without snapshots, if it is stored as a part of another.
 func explainNested(ctx context.Context, p *command.Program, c snapshotChoice, r ref, failure error) error {
-	if failure == nil || r.path == "" {
+	_, isNotInStore := errors.AsType[notInStoreError](failure)
+	isUnknown := isNotInStore || ownapi.StatusOf(failure) == http.StatusNotFound
+	if !isUnknown || r.path == "" {
 		return failure
 	}
 

@@ -38,7 +38,7 @@ func snapshotCommand(p *command.Program) *cli.Command {
 			if err := notEmpty(c); err != nil {
 				return err
 			}
-			return withRef(c.Args().First(), on, func(name string) error {
+			return snapshotChoice{}.withSnapshots(c.Context, p, c.Args().First(), on, func(name string) error {
 				if remove != "" {
 					return removeSnapshot(c.Context, p, node, name, remove)
 				}

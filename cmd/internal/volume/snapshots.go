@@ -206,9 +206,19 @@ func listStore(ctx context.Context, p *command.Program, from store, place, volum
 		}
 	}
 	if volume != "" && len(all.snapshots) == 0 {
-		return nil, fmt.Errorf("%s has no snapshots of volume %s", from, volume)
+		return nil, notInStoreError{from, volume}
 	}
 	return all, nil
+}
+
+// notInStoreError says that a store has no snapshot of a volume.
+type notInStoreError struct {
+	store  store
+	volume string
+}
+
+func (e notInStoreError) Error() string {
+	return fmt.Sprintf("%s has no snapshots of volume %s", e.store, e.volume)
 }
 
 // chosen is one volume in one snapshot.

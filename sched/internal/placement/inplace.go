@@ -53,13 +53,25 @@ func (m *Map) whyAwaited(r *Spec, t *state.Task, s *state.VolumeSet) reason.Mess
 			holder.Name())
 	}
 
-	isLost := holder == nil || holder.Status.State == swarm.NodeStateDown
-	if !isLost || !s.Policy.Active() || !m.wouldStartEmpty(r, t, s) {
+	if !m.isLost(s) || !s.Policy.Active() || !m.wouldStartEmpty(r, t, s) {
 		return reason.Message{}
 	}
 
 	return reason.Sprintf("waits for %s, which was on node %s: `meshswarm volume restore --all` brings it back from "+
 		"the backup, and `meshswarm volume rm --force %[1]s@%[2]s` gives it up", s.Volumes[0], s.HolderName)
+}
+
+// isLost reports whether a set's holder is lost. A restored swarm shows the nodes of its backup as ready for a while,
+// but counts as restored only until one of them returns.
+func (m *Map) isLost(s *state.VolumeSet) bool {
+	holder := m.nodes[s.Holder]
+	if holder == nil || holder.Status.State == swarm.NodeStateDown {
+		return true
+	}
+
+	restored, isRestoredSwarm := m.cluster.Restored()
+	hasArrived := s.Last != nil && s.Last.Err == "" && !s.Last.Since.Before(restored)
+	return isRestoredSwarm && s.Recovered && !hasArrived && holder.CreatedAt.Before(restored)
 }
 
 // vanished returns a volume of a set with snapshots that its holder no longer has, if the task has to wait for that.
