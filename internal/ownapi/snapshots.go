@@ -93,6 +93,13 @@ func (c Client) ImportPath(
 	return c.importPass(ctx, Path(PathNodeImport, node, "volume", volume, "path", dir), send)
 }
 
+// ImportFile is ImportPath for a volume that stands for a single file.
+func (c Client) ImportFile(
+	ctx context.Context, node, volume, file string, send func(snapshot.Sink) error,
+) (Imported, error) {
+	return c.importPass(ctx, Path(PathNodeImport, node, "volume", volume, "path", file, "file", "true"), send)
+}
+
 func (c Client) importPass(ctx context.Context, path string, send func(snapshot.Sink) error) (Imported, error) {
 	r, w := io.Pipe()
 	sent := make(chan error, 1)

@@ -82,7 +82,11 @@ func (o *restoreOptions) intoDirectory(
 		}
 	}
 
-	imported, err := api.ImportPath(ctx, on, from.volume, dir,
+	importTo := api.ImportPath
+	if o.as == "" && from.member().Labels[snapshot.LabelFile] != "" { // with --as, it arrives in the directory
+		importTo = api.ImportFile
+	}
+	imported, err := importTo(ctx, on, from.volume, dir,
 		func(sink snapshot.Sink) error { return from.send(ctx, p, o.quiet, from.volume, sink) })
 	if err != nil {
 		return err
@@ -101,12 +105,7 @@ func (o *restoreOptions) directory(from *chosen) (string, error) {
 		return machinePath(o.as)
 	}
 
-	labels := from.member().Labels
-	if labels[snapshot.LabelFile] != "" {
-		return "", fmt.Errorf("%s is a single file: restore it into a new directory with --as /DIR",
-			labels[snapshot.LabelPath])
-	}
-	return labels[snapshot.LabelPath], nil
+	return from.member().Labels[snapshot.LabelPath], nil
 }
 
 // nodeForDirectory returns the node of --node, or else the set's holder, or else the one that receives the command.

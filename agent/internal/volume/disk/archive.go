@@ -48,7 +48,7 @@ func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.
 				return apierr.Invalid("%w", err)
 			}
 			into = d.WithPaths(map[string]string{name: filepath.Clean(path)})
-			v.Labels = nil // a single file arrives in the directory, too
+			v.Labels = map[string]string{snapshot.LabelFile: query.Get("file")}
 		}
 		err = into.importTar(ctx, w, v, r.Body)
 	} else {

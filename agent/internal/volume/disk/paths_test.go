@@ -172,8 +172,8 @@ func TestImportIntoDirectory(t *testing.T) {
 		}
 	}
 
-	check(t, put(home+"/to", pass.String()))
-	wantFiles(t, home, "to/a")
+	check(t, put(home+"/to", pass.String()), put(home+"/single&file=true", pass.String()))
+	wantFiles(t, home, "single", "to/a")
 }
 
 func TestSnapshotOfPathLeavesOutTheNode(t *testing.T) {
