@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -32,8 +32,8 @@ func (d *Disk) ownerSeen(ctx context.Context, path string) (*copier.Owner, error
 		if err != nil { // it has been removed
 			continue
 		}
-		if spec, err := shim.ReadSpec(filepath.Dir(found.LogPath)); err == nil { // else it has never started
-			seen = &copier.Owner{UID: uint32(spec.UID), GID: uint32(spec.GID)}
+		if uid, gid, err := engine.SeenOwner(filepath.Dir(found.LogPath)); err == nil {
+			seen = &copier.Owner{UID: uid, GID: gid}
 			break
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
@@ -254,6 +255,37 @@ func TestWritersOfPath(t *testing.T) {
 			if want := writes && slices.Contains(writers, source); err != nil || (len(found) > 0) != want {
 				t.Errorf("a mount of %s (writable: %v) pauses %v (%v), want %v", source, writes, found, err, want)
 			}
+		}
+	}
+}
+
+func TestOwnerOfPathIsAsContainersSeeIt(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		spec   shim.Spec
+		bundle string
+	}{
+		"in the machine's kernel": {shim.Spec{UID: 70, GID: 71}, `{}`},
+		"in gVisor":               {shim.Spec{}, `{"annotations": {"meshswarm.gofer.owner": "70:71"}}`},
+	} {
+		n, path, dir := newTestNode(t), t.TempDir(), t.TempDir()
+		bundle := filepath.Join(dir, shim.BundleConfig)
+		check(t, os.MkdirAll(n.cfg.Dir, 0o700), os.MkdirAll(filepath.Dir(bundle), 0o700))
+		check(t, c.spec.Write(dir), os.WriteFile(bundle, []byte(c.bundle), 0o600))
+		n.containers["db"] = container.InspectResponse{
+			ContainerJSONBase: &container.ContainerJSONBase{LogPath: filepath.Join(dir, shim.LogFile)},
+			Mounts:            []container.MountPoint{{Type: mount.TypeBind, Source: path, RW: true}},
+		}
+
+		for _, when := range []string{"with its container", "after that was removed"} {
+			owner, err := n.ownerSeen(t.Context(), path)
+			if err != nil || owner == nil || *owner != (copier.Owner{UID: 70, GID: 71}) {
+				t.Errorf("%s, %s: the owner is %v (%v), want 70:71", name, when, owner, err)
+			}
+
+			n.lock.Lock()
+			delete(n.containers, "db")
+			n.lock.Unlock()
 		}
 	}
 }
