@@ -25,6 +25,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "failover", goldentest.JSON[Failover]())
 	goldentest.Check(t, "backup-setting", goldentest.JSON[BackupSetting]())
 	goldentest.Check(t, "backup-outcome", goldentest.JSON[BackupOutcome]())
+	goldentest.Check(t, "take-over-outcome", goldentest.JSON[TakeOverOutcome]())
 	goldentest.Check(t, "rehearsal-event", goldentest.JSON[RehearsalEvent]())
 	goldentest.Check(t, "verify-schedule", goldentest.JSON[VerifySchedule]())
 	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())

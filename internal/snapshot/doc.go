@@ -14,7 +14,8 @@
 //
 //	streams, tar     stream.go, tar_reader.go, tar_writer.go
 //	repositories     repository.go, writer.go, restore.go, part.go; manifest.go, block.go, pack.go, index.go
-//	retention        keep.go, keep_spans.go, prune.go; horizon.go: ages despite wrong clocks; space.go: free disk space
+//	retention        keep.go, keep_spans.go, prune.go; space.go: free disk space
+//	wrong clocks     horizon.go
 //	PostgreSQL's WAL wal.go, wal_store.go, wal_remote.go; overlay.go: laying it over a snapshot
 //	spans of time    spans.go, wal_ends.go; wal_fill.go: closing their gaps
 //	transfers        copy.go, remote.go

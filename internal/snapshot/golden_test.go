@@ -12,6 +12,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "grant.json", goldentest.JSON[grant]())
 	goldentest.Check(t, "span.json", goldentest.JSON[Span]())
 	goldentest.Check(t, "image.json", goldentest.JSON[Image]())
+	goldentest.Check(t, "backup-header.json", goldentest.JSON[backupHeader]())
 	same := func(b []byte) ([]byte, error) { return b, nil }
 	goldentest.CheckValue(t, "pass", goldentest.Codec[[]byte]{Encode: same, Decode: same, Text: goldentest.Exact},
 		smallPass(t))

@@ -21,7 +21,8 @@ import (
 
 // ErrReplaced is returned for every change that a swarm tries in a store which a later generation has claimed.
 var ErrReplaced = reason.Public("this swarm was replaced by one that was recovered from its backups, and changes " +
-	"nothing in the off-site store: `meshswarm swarm take-over` makes it the owner again").As(reason.StoreReplaced).Err()
+	"nothing in the off-site store: `meshswarm swarm take-over` makes it the owner again",
+).As(reason.StoreReplaced).Err()
 
 // ErrForeignBackup means that a recovery would restore another swarm with this one's ID.
 var ErrForeignBackup = reason.Public("the newest backup in the off-site store is from another swarm with the same " +

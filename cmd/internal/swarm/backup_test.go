@@ -90,7 +90,7 @@ func TestAnotherPassphraseIsRefused(t *testing.T) {
 	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var s ownapi.BackupSetting
 		json.NewDecoder(r.Body).Decode(&s)
-		if !s.CheckPassphrase {
+		if r.Method == http.MethodPost && !s.CheckPassphrase {
 			changes <- struct{}{}
 		}
 		json.NewEncoder(w).Encode(ownapi.BackupOutcome{Former: backup.Sample(request), Unchanged: s.CheckPassphrase})
