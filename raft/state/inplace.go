@@ -64,7 +64,7 @@ func (s *VolumeSet) UsedBy(t *Task) bool {
 	})
 }
 
-// IsWritten reports whether tasks write to a member of a set that is InPlace.
+// IsWritten reports whether tasks write to one of the Volumes.
 func (s *VolumeSet) IsWritten() bool { return len(s.Passive) < len(s.Volumes) }
 
 // SplitVolumeRef splits VOLUME@NODE or PATH@NODE. node is "" if there is none. A path may contain @, too.

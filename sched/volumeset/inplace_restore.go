@@ -60,7 +60,12 @@ func (p *Planner) restoreLost(old *state.VolumeSet, to *state.Node, snapshot str
 // the one with the other data of its tasks, the one with the holder's hostname, and the only one that can take it. The
 // volumes of replicas may go to any node, because their tasks follow.
 func (p *Planner) targetFor(s *state.VolumeSet, named *state.Node) (*state.Node, error) {
-	for _, n := range []*state.Node{named, p.besideSiblings(s), p.namesake(s)} {
+	beside, err := p.besideSiblings(s, named)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, n := range []*state.Node{beside, p.namesake(s)} {
 		if n == nil {
 			continue
 		}
@@ -110,17 +115,30 @@ func (p *Planner) namesake(s *state.VolumeSet) *state.Node {
 	return nil
 }
 
-// besideSiblings returns the node to which other data of a set's users has gone from the same holder, or nil.
-func (p *Planner) besideSiblings(s *state.VolumeSet) *state.Node {
-	sharesUser := func(u state.VolumeUser) bool { return s.UsedBy(&state.Task{ServiceName: u.Service, Slot: u.Slot}) }
+// besideSiblings returns the node for the restore of a set: the one that a user has named, or else the one to which
+// other data of its users has gone from the same holder, or nil. It refuses to split what a task writes to. For an
+// ordinary set, only the sets in place count.
+func (p *Planner) besideSiblings(s *state.VolumeSet, named *state.Node) (*state.Node, error) {
+	isUser := func(u state.VolumeUser) bool {
+		return slices.ContainsFunc(s.Users,
+			func(own state.VolumeUser) bool { return own.Service == u.Service && own.Slot == u.Slot })
+	}
 
 	for _, o := range p.View.VolumeSets() {
-		isFromHolder := o.Last != nil && o.Last.Err == "" && o.Last.From == s.Holder
-		if n := p.View.Node(o.Holder); isFromHolder && n.Answers() && slices.ContainsFunc(o.Users, sharesUser) {
-			return n
+		n := p.View.Node(o.Holder)
+		isFromHolder := o.Last != nil && o.Last.Err == "" && o.Last.From == s.Holder && o.Holder != s.Holder
+		isSibling := (s.InPlace || o.InPlace) && isFromHolder && slices.ContainsFunc(o.Users, isUser)
+
+		switch {
+		case !isSibling || !n.Answers():
+		case named == nil:
+			return n, nil
+		case named.ID != n.ID && s.IsWritten() && o.IsWritten():
+			return nil, fmt.Errorf("the tasks of %s also use %s, which is on node %s now: restore it there with "+
+				"--node %[3]s", s.Name(), o.Name(), n.Name())
 		}
 	}
-	return nil
+	return named, nil
 }
 
 // awaitsOwnSet reports whether a node is the namesake for another lost set with one of the same volumes.

@@ -155,6 +155,9 @@ func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, 
 	} else if s.OffSiteSecret == "" {
 		return state.Op{}, fmt.Errorf("no node that answers has a copy of volume %s", volume)
 	}
+	if to, err = p.besideSiblings(s, to); err != nil {
+		return state.Op{}, err
+	}
 	targets := []*state.Node{to}
 	if to == nil {
 		targets = slices.Concat(keepers, p.candidates(s))

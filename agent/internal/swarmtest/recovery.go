@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"time"
@@ -111,7 +112,16 @@ func (s *Swarm) RestoreVolumes() (failed error) {
 	}
 
 	lost, _ := ownapi.LostSets(s.View().VolumeSets(), nodes)
+	var again []*state.VolumeSet
 	for _, set := range lost {
+		if err := s.restoreSet(set, nodes); set.InPlace && ownapi.StatusOf(err) == http.StatusConflict {
+			again = append(again, set)
+		} else {
+			failed = errors.Join(failed, err)
+		}
+	}
+
+	for _, set := range again {
 		failed = errors.Join(failed, s.restoreSet(set, nodes))
 	}
 	return failed

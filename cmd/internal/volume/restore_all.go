@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -65,12 +66,19 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 			"a moment, and run the command again", s.Name()))
 	}
 
-	for i, s := range lost {
+	for i, firstRound := 0, len(lost); i < len(lost); i++ {
+		s := lost[i]
 		err := restoreSet(ctx, p, node, s, ownapi.NodeFor(s, on, sets, nodes))
 		if ctx.Err() != nil {
 			return errors.Join(append(failed, err, notBegun(lost[i+1:]))...)
 		}
-		failed = append(failed, err)
+
+		// The leader may find a node for it once the other data of its tasks has one.
+		if i < firstRound-1 && s.InPlace && ownapi.StatusOf(err) == http.StatusConflict {
+			lost = append(lost, s)
+		} else {
+			failed = append(failed, err)
+		}
 	}
 
 	err = errors.Join(append(failed, checkNoneWaits(ctx, node))...)

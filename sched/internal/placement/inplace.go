@@ -15,7 +15,8 @@ import (
 // names of the set's members, and not their paths.
 
 // restoreTie returns what the sets in place require of a task. It overrides all other ties.
-func (m *Map) restoreTie(r *Spec, t *state.Task) (tie Tie) {
+func (m *Map) restoreTie(r *Spec, t *state.Task) Tie {
+	var followed *state.VolumeSet
 	for _, s := range m.sets {
 		if !s.UsedBy(t) || len(s.Volumes) == 0 {
 			continue
@@ -24,19 +25,35 @@ func (m *Map) restoreTie(r *Spec, t *state.Task) (tie Tie) {
 		if hold := m.whyAwaited(r, t, s); !hold.Empty() {
 			return Tie{Hold: hold}
 		}
-		if m.followsRestore(r, t, s) {
-			tie = Tie{Places: []Place{{Node: m.nodes[s.Holder], Volume: s.Volumes[0]}}}
+		if m.followsRestore(r, t, s) && (followed == nil || !followed.IsWritten()) {
+			followed = s
 		}
 	}
-
-	set, _ := m.NamedSetOf(r, t)
-	switch {
-	case set == nil || !tie.Exists():
-		return tie
-	case set.Holder == tie.Places[0].Node.ID:
-		return m.setTie(r, t)
+	if followed == nil {
+		return Tie{}
 	}
-	return Tie{} // its other volumes have not arrived yet
+
+	if hold := m.awaitsUnnamed(t); hold.Exists() {
+		return hold
+	}
+
+	holder := m.nodes[followed.Holder]
+	other := m.setTie(r, t)
+	if !other.Exists() && len(followed.Paths) > 0 {
+		other = m.NamedTie(r, t)
+	}
+
+	switch {
+	case !other.Exists() || other.Loose || other.Wait > 0 || onNode(other.Places, holder):
+		return Tie{Places: []Place{{Node: holder, Volume: followed.Volumes[0]}}}
+	case !other.Hold.Empty() || !followed.IsWritten():
+		return other
+	}
+
+	volume := other.Places[0]
+	return Tie{Hold: reason.Sprintf("waits because %s was restored on %s, and its volume %s is on %s: bring the "+
+		"volume with `meshswarm volume move %[3]s --to %[2]s`, or with `meshswarm volume restore` if its node is lost",
+		followed.Volumes[0], holder.Name(), volume.Volume, volume.Node.Name())}
 }
 
 // whyAwaited returns why a task has to wait for a set that its slot uses, or nothing.
@@ -154,13 +171,19 @@ func waitsForever(s *state.Service) bool {
 }
 
 // followsRestore reports whether a task goes to the node on which a set of its slot was restored. That holds until the
-// slot has run there, and beyond that while the old node could draw it back to older data.
+// slot has run there. It goes on for a path that the slot writes to, and while the old node could draw the task back to
+// older data.
 func (m *Map) followsRestore(r *Spec, t *state.Task, s *state.VolumeSet) bool {
-	c, holder := s.Last, m.nodes[s.Holder]
-	if c == nil || c.Err != "" || t.NodeID != "" {
+	c, holder, service := s.Last, m.nodes[s.Holder], m.services[t.ServiceID]
+	if c == nil || c.Err != "" || t.NodeID != "" || service == nil {
 		return false
 	}
-	if !holder.Answers() || !keepsTasks(holder) || !r.Allows(holder) {
+	if holder == nil || holder.Spec.Availability == swarm.NodeAvailabilityDrain || !r.Allows(holder) {
+		return false
+	}
+
+	needsIt := s.IsWritten() && waitsForever(service) && (len(s.Paths) == 0 || state.TiedByDirectories(service))
+	if !needsIt && (!holder.Answers() || holder.Leaving) {
 		return false
 	}
 
@@ -169,9 +192,8 @@ func (m *Map) followsRestore(r *Spec, t *state.Task, s *state.VolumeSet) bool {
 		return true
 	}
 
-	service := m.services[t.ServiceID]
 	hasRival := c.From != s.Holder && m.nodes[c.From] != nil
-	return last.NodeID == s.Holder && hasRival && s.IsWritten() && service != nil && waitsForever(service)
+	return last.NodeID == s.Holder && needsIt && (hasRival || len(s.Paths) > 0)
 }
 
 // IsRestoredUnder reports whether a task has to stop, because a set in place is being restored on its node.
