@@ -49,6 +49,7 @@ type agent struct {
 	announcements *discovery.Listener
 	facts         *facts.Facts
 	volumes       *volume.Node
+	ledger        *volume.Ledger
 	worker        *task.Worker
 	session       *dispatch.Client
 	connected     atomic.Bool
@@ -89,7 +90,7 @@ func (a *agent) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{
 		a.assignments.Run, a.announcements.Run, a.facts.Run, a.volumes.Run, a.worker.Run, a.session.Run,
-		a.api.Run, a.serveEngine, a.serveTaskProxy, a.supervisor.Run,
+		a.api.Run, a.serveTaskProxy, a.supervisor.Run,
 	} {
 		g.Go(func() error { return part(ctx) })
 	}
@@ -135,12 +136,14 @@ func (a *agent) buildNetwork() (err error) {
 }
 
 func (a *agent) buildSession() (err error) {
+	a.ledger = a.newLedger()
+
 	withoutDisk := a.settings
 	withoutDisk.DataDir = "" // the free space of the test's machine must not matter
 	a.facts = facts.New(facts.Config{
 		Settings:   withoutDisk,
 		Level:      func() int { return state.Level },
-		Engine:     a.node.engine,
+		Engine:     reportedEngine{a.node.engine, a.ledger},
 		StartError: func() string { return "" },
 		HasSets:    func() bool { return a.volumes.HasSets() },
 		Measure:    a.node.disk.measure,
@@ -157,7 +160,7 @@ func (a *agent) buildSession() (err error) {
 			return f
 		},
 		Watch:   a.facts.WatchSources,
-		Handler: sessionHandler{a.assignments, a.node},
+		Handler: sessionHandler{a.assignments, a},
 		Connected: func(addr string) {
 			if addr != "" {
 				a.worker.ReportAll()
@@ -197,7 +200,7 @@ func (a *agent) newVolumes() *volume.Node {
 		Disk:   a.node.disk,
 		Listen: meshport.Listener(a.sockets, meshport.Volumes),
 		Dial:   a.sockets.dial,
-		Leader: manager.Client{RPC: a.client, Managers: a.managers()}.Lease,
+		Leader: a.leader().Lease,
 		Report: a.session.ReportVolumeSet,
 		OffSite: func(ctx context.Context, set string) ([]byte, error) {
 			content, err := a.session.Content(ctx, dispatch.ContentRequest{Kind: state.KindVolumeSet, ID: set})
@@ -214,7 +217,7 @@ func (a *agent) newVolumes() *volume.Node {
 		Rename:   func(context.Context, string, string, map[string]string) error { return errors.ErrUnsupported },
 		Free:     func() int64 { return freeSpace },
 		Idle:     engine.volumeIdle,
-		Remove:   engine.removeVolume,
+		Remove:   a.removeVolume,
 		Prefetch: func(ctx context.Context, _ string) error { return engine.call(ctx) },
 		Attached: func() []string { return slices.Collect(maps.Keys(engine.running())) },
 		Now:      a.uptime,
@@ -225,16 +228,16 @@ func (a *agent) newVolumes() *volume.Node {
 // sessionHandler implements dispatch.Handler.
 type sessionHandler struct {
 	*dataplane.Assignments
-	node *Node
+	agent *agent
 }
 
 func (h sessionHandler) Logs(ctx context.Context, req dispatch.LogRequest) (io.ReadCloser, error) {
-	out, _, err := h.node.engine.Logs(ctx, req.TaskID, req.Options)
+	out, _, err := h.agent.node.engine.Logs(ctx, req.TaskID, req.Options)
 	return out, err
 }
 
 func (h sessionHandler) Volumes(ctx context.Context, req state.VolumeRequest) (answer state.VolumeAnswer, err error) {
-	engine := h.node.engine
+	engine := h.agent.node.engine
 	if err := engine.call(ctx); err != nil {
 		return answer, err
 	}
@@ -245,9 +248,9 @@ func (h sessionHandler) Volumes(ctx context.Context, req state.VolumeRequest) (a
 	case state.VolumesCreate:
 		answer.Volumes, err = engine.createVolume(ctx, req.Name, req.Labels)
 	case state.VolumesRemove:
-		err = engine.removeVolume(ctx, req.Name)
+		err = h.agent.removeOrGiveUp(ctx, req.Name)
 	case state.VolumesPrune:
-		answer.Volumes, err = engine.pruneVolumes(ctx, req.All, req.Keep)
+		answer.Volumes, err = h.agent.pruneVolumes(ctx, req.All, req.Keep)
 	default:
 		err = errNeedsLab
 	}

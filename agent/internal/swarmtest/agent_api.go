@@ -19,9 +19,7 @@ import (
 )
 
 func (a *agent) buildAPI() error {
-	engine, err := newClient(func(ctx context.Context) (net.Conn, error) {
-		return a.sockets.dial(ctx, a.node.addr(enginePort))
-	})
+	noEngine, err := newClient(func(context.Context) (net.Conn, error) { return nil, errNeedsLab })
 	if err != nil {
 		return err
 	}
@@ -29,11 +27,17 @@ func (a *agent) buildAPI() error {
 	if err != nil {
 		return err
 	}
-	member := api.Member{Forward: a, Stats: a.stats, Snapshots: a.volumes.Source, Verifier: a.verifier}
+	member := api.Member{
+		Forward:   a,
+		Stats:     a.stats,
+		Snapshots: a.volumes.Source,
+		Verifier:  a.verifier,
+		Volumes:   socketVolumes{a},
+	}
 	a.api, err = api.New(api.Config{
 		Listener: ln,
 		Node:     a,
-		Engine:   engine,
+		Engine:   noEngine,
 		Member:   func() (api.Member, bool) { return member, true },
 		NewToken: manager.NewToken,
 		NewSpec:  manager.DefaultSpec,

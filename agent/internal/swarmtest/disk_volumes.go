@@ -137,15 +137,21 @@ func (d *memoryDisk) keptPaths() (paths []state.DataPath) {
 }
 
 // DeleteVolume deletes a volume behind the node's back, together with the containers of ended tasks. The node notices
-// that when it next looks at its engine.
-func (n *Node) DeleteVolume(name string) {
+// that when it next looks at its engine. bringBack lets the volume reappear, as when a disk is mounted again.
+func (n *Node) DeleteVolume(name string) (bringBack func()) {
 	n.note("volume %s vanishes", name)
 	n.swarm.Must(n.engine.freeVolume(n.swarm.Context(), name))
-	n.disk.vanish(name)
-}
 
-func (d *memoryDisk) vanish(name string) {
+	d := n.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	deleted := d.volumes[name]
 	delete(d.volumes, name)
+
+	return func() {
+		n.note("volume %s is back", name)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.volumes[name] = deleted
+	}
 }

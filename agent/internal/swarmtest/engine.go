@@ -147,6 +147,10 @@ func (c *controller) Prepare(ctx context.Context) error {
 		return err
 	}
 
+	if err := e.node.admit(ctx, c.task); err != nil {
+		return err
+	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if _, exists := e.created[c.task.Task.ID]; !exists {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -41,12 +40,9 @@ func (e *engine) freeVolume(ctx context.Context, name string) error {
 	return nil
 }
 
-// removeVolume implements volume.Config.Remove.
-func (e *engine) removeVolume(ctx context.Context, name string) error {
-	if err := e.freeVolume(ctx, name); err != nil {
-		return err
-	}
-	return e.node.disk.remove(ctx, name)
+// HasVolume implements volume.Engine.
+func (e *engine) HasVolume(ctx context.Context, name string) (bool, error) {
+	return slices.ContainsFunc(e.node.disk.all(), func(v memoryVolume) bool { return v.Name == name }), e.call(ctx)
 }
 
 // createVolume creates a volume for a user, unless it exists.
@@ -81,23 +77,6 @@ func (e *engine) listVolumes() (list []state.EngineVolume) {
 		list = append(list, listed)
 	}
 	return list
-}
-
-// pruneVolumes is the node's part of `meshswarm volume prune`.
-func (e *engine) pruneVolumes(ctx context.Context, all bool, keep []string) (removed []state.EngineVolume, _ error) {
-	for _, v := range e.listVolumes() {
-		isProtected := slices.Contains(keep, v.Name) || v.Labels[stackvolume.LabelForkOf] != ""
-		if !all || isProtected || len(v.UsedBy) > 0 {
-			continue
-		}
-
-		if err := e.node.disk.remove(ctx, v.Name); err != nil {
-			return removed, err
-		}
-		e.node.note("volume %s is pruned", v.Name)
-		removed = append(removed, v)
-	}
-	return removed, nil
 }
 
 // PruneContainers is `docker container prune` on the node.

@@ -17,8 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// The ports of each machine. apiPort stands for its socket, and enginePort for its engine's.
-const controlPort, apiPort, enginePort, meshPort = 2377, 2375, 2374, 51820
+// The ports of each machine. apiPort stands for its socket.
+const controlPort, apiPort, meshPort = 2377, 2375, 51820
 
 // Node is a machine of the swarm. Its disk and its containers outlive its agent.
 type Node struct {
@@ -46,7 +46,8 @@ type Node struct {
 }
 
 func (s *Swarm) newNode(name string) *Node {
-	n := &Node{Name: name, swarm: s, dir: filepath.Join(s.dir, name), meshKey: newMeshKey()}
+	dir := filepath.Join(s.dir, fmt.Sprint("machine", len(s.machines)))
+	n := &Node{Name: name, swarm: s, dir: dir, meshKey: newMeshKey()}
 	n.Engine = newFault(func(what string) { n.note("the engine %s", what) })
 	n.Disk = newFault(func(what string) { n.note("the disk %s", what) })
 	n.Network = newFault(func(what string) {

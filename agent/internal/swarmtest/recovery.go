@@ -36,8 +36,23 @@ func (s *Swarm) PowerOff() {
 // when they are ready. RemoveLostNodes, RestoreVolumes and TakeOver are the next steps.
 func (s *Swarm) Recover(size Size) *Swarm {
 	s.Helper()
+	return s.recoverOn(s.newNames("m", size.Managers), s.newNames("w", size.Workers))
+}
+
+// RecoverOnNamesakes is Recover on machines with the names of the lost ones.
+func (s *Swarm) RecoverOnNamesakes() *Swarm {
+	s.Helper()
+	var names []string
+	for _, n := range s.Nodes {
+		names = append(names, n.Name)
+	}
+	return s.recoverOn(names[:len(s.Managers)], names[len(s.Managers):])
+}
+
+func (s *Swarm) recoverOn(managers, workers []string) *Swarm {
+	s.Helper()
 	lost := slices.Clone(s.machines)
-	next := s.newSwarm(s.T, size)
+	next := s.newSwarm(s.T, managers, workers)
 	for _, n := range lost {
 		const reachable = false
 		next.observer.setReachable(n.ID, reachable)

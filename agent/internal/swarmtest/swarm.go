@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -54,7 +53,7 @@ func Run(t *testing.T, size Size, scenario func(*Swarm)) {
 
 	inBubble(t, func(t *testing.T) {
 		w := &world{dir: dir, history: &history{began: time.Now()}}
-		s := w.newSwarm(t, size)
+		s := w.newSwarm(t, w.newNames("m", size.Managers), w.newNames("w", size.Workers))
 		t.Cleanup(s.stop)
 
 		s.Must(s.Managers[0].createSwarm(s.Context()))
@@ -63,16 +62,16 @@ func Run(t *testing.T, size Size, scenario func(*Swarm)) {
 	})
 }
 
-// newSwarm returns machines that are off, in a network of their own. Their numbers follow those of earlier machines.
-func (w *world) newSwarm(t *testing.T, size Size) *Swarm {
+// newSwarm returns machines that are off, in a network of their own.
+func (w *world) newSwarm(t *testing.T, managers, workers []string) *Swarm {
 	s := &Swarm{T: t, world: w, network: &network{hosts: map[netip.Addr]*host{}, parted: map[[2]*host]bool{}}}
 	s.observer = &observer{swarm: s, outages: map[string][]outage{}, failovers: map[string]int{}}
 
-	for range size.Managers {
-		s.Managers = append(s.Managers, s.newNode(w.nextName("m")))
+	for _, name := range managers {
+		s.Managers = append(s.Managers, s.newNode(name))
 	}
-	for range size.Workers {
-		s.Workers = append(s.Workers, s.newNode(w.nextName("w")))
+	for _, name := range workers {
+		s.Workers = append(s.Workers, s.newNode(name))
 	}
 
 	w.watchers.Go(func() { s.keepWriting(t.Context()) })
@@ -80,14 +79,15 @@ func (w *world) newSwarm(t *testing.T, size Size) *Swarm {
 	return s
 }
 
-func (w *world) nextName(prefix string) string {
-	number := 1
-	for _, n := range w.machines {
-		if strings.HasPrefix(n.Name, prefix) {
-			number++
+// newNames returns names that no machine has had.
+func (w *world) newNames(prefix string, count int) (names []string) {
+	for number := 1; len(names) < count; number++ {
+		name := fmt.Sprint(prefix, number)
+		if !slices.ContainsFunc(w.machines, func(n *Node) bool { return n.Name == name }) {
+			names = append(names, name)
 		}
 	}
-	return fmt.Sprint(prefix, number)
+	return names
 }
 
 // tempDir returns a directory for the nodes' files, in memory if there is room: real syncs would take most of the time.
