@@ -36,7 +36,7 @@ func (d Difference) String() string {
 // Differences returns how a service's present spec differs from a new one. Both must name their networks. It compares
 // secrets and configs by name, and ignores what the swarm fills in.
 func Differences(have, want swarm.ServiceSpec) (all []Difference) {
-	if !updatesProjectBinds(&want) {
+	if !updatesProjectBinds(&have, &want) {
 		have.Labels = state.WithoutProjectBinds(have.Labels)
 		want.Labels = state.WithoutProjectBinds(want.Labels)
 	}
@@ -52,8 +52,11 @@ func Differences(have, want swarm.ServiceSpec) (all []Difference) {
 
 // updatesProjectBinds reports whether a spec's state.LabelProjectBinds alone is a reason for an update. A spec without
 // it keeps the present one, and an update would run a job again.
-func updatesProjectBinds(want *swarm.ServiceSpec) bool {
-	return want.Labels[state.LabelProjectBinds] != "" && !state.ModeOf(want.Mode).Job()
+func updatesProjectBinds(have, want *swarm.ServiceSpec) bool {
+	if want.Labels[state.LabelProjectBinds] == "" || state.ModeOf(want.Mode).Job() {
+		return false
+	}
+	return !slices.Equal(state.ProjectBinds(have.Labels), state.ProjectBinds(want.Labels))
 }
 
 // Diff returns the Differences as texts.
