@@ -160,6 +160,9 @@ func (p *Planner) cannotRestore(s *state.VolumeSet, n *state.Node) reason.Messag
 			return reason.Sprintf("has its own %s", reason.Private(s.Member(name)))
 		}
 	}
+	if own := p.ownKept(s, n); own != "" {
+		return reason.Sprintf("has its own unnamed volume %s", own)
+	}
 	if why := occupied(s, n); why != "" {
 		return reason.Public(why)
 	}
@@ -181,6 +184,37 @@ func (p *Planner) isClaimed(s *state.VolumeSet, n *state.Node, volume string) bo
 	return slices.ContainsFunc(p.View.InPlaceSets(volume), func(o *state.VolumeSet) bool {
 		return o.ID != s.ID && (o.Holder == n.ID || (o.Change != nil && o.Change.To == n.ID))
 	})
+}
+
+// ownKept returns an unnamed volume that a user of a set has on a node, or is getting there, and that those of the set
+// would replace. Otherwise it returns "". Their names are random, so the names alone never collide.
+func (p *Planner) ownKept(s *state.VolumeSet, n *state.Node) string {
+	if n.ID == s.Holder {
+		return ""
+	}
+
+	var names []string
+	for _, at := range n.Paths {
+		if at.Kind == state.PathKept && !at.Unused && !at.IsCacheFor(nil) {
+			names = append(names, at.Volume)
+		}
+	}
+	for _, o := range p.View.VolumeSets() { // the node may not have reported these yet
+		isComing := o.Change != nil && o.Change.To == n.ID
+		if o.InPlace && (isComing || (o.Holder == n.ID && wasRestored(o))) {
+			names = append(names, o.Volumes...)
+		}
+	}
+
+	for _, u := range s.Users {
+		isOfUser := func(name string) bool { return state.IsKeptBy(name, u.Service, u.Slot) }
+		isRival := func(name string) bool { return isOfUser(name) && !slices.Contains(s.Volumes, name) }
+
+		if i := slices.IndexFunc(names, isRival); i >= 0 && slices.ContainsFunc(s.Volumes, isOfUser) {
+			return names[i]
+		}
+	}
+	return ""
 }
 
 // namedAfterHolder returns the name that a user of a set would mount on a node in place of a member that is named after
