@@ -90,6 +90,7 @@ func (r *run) undo() {
 		}
 		r.restoreFiles(s)
 	}
+	r.noteBoundEdits()
 	r.Undone = true
 	r.enter(state.PhaseSettling)
 }

@@ -209,7 +209,8 @@ func Progress(d *state.Deploy, sw *Swarm, from int) ownapi.DeployProgress {
 		Messages: d.Run.Messages[min(from, len(d.Run.Messages)):],
 	}
 	for _, c := range d.Run.Changes {
-		if c.Restored {
+		hasStayed := slices.ContainsFunc(p.Stayed, func(s state.StayedService) bool { return s.Name == c.Name })
+		if c.Restored && !hasStayed {
 			p.Undone = append(p.Undone, c.Name)
 		}
 	}

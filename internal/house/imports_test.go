@@ -146,7 +146,7 @@ internal/checkout:
 internal/cron: raft/state
 internal/database:
 internal/defaults: raft/state
-internal/deploy: internal/database internal/ownapi raft/state
+internal/deploy: internal/checkout internal/database internal/ownapi raft/state
 internal/devices:
 internal/egresslist:
 internal/feature:

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -136,26 +135,3 @@ func (a *adapter) describeTracked(source string) (lines []string) {
 }
 
 func sizeAndTime(info fs.FileInfo) string { return fmt.Sprint(info.Size(), info.ModTime().UnixNano()) }
-
-// warnOfUnused warns that the files of this machine are not used, if they look like the project's and not like data.
-func (a *adapter) warnOfUnused(p *place, source, why string) (warned bool) {
-	isProjects := a.checkoutWins(p)
-	if r := a.repositoryOf(a.Dir); !isProjects && r != nil && isDirWithFiles(p.Source) {
-		prefix := r.nameOf(p.Source) + "/"
-		for name := range r.tracked {
-			isBelow := prefix == "./" || strings.HasPrefix(name, prefix)
-			isProjects = isProjects || (isBelow && name != "." && !slices.Contains(placeholders, path.Base(name)))
-		}
-	}
-	if !isProjects {
-		return false
-	}
-	remedy := "edit them there"
-	if !a.isWritten(p) {
-		remedy += ", or to send yours, write " + line(p.Bind, compose.MountSend)
-	}
-	a.Files = append(a.Files, FileChanges{Path: p.Path, Warnings: []string{fmt.Sprintf("your files in %s are not "+
-		"used: it stays the path %s of the nodes, because %s; %s. `x-mount: node` ends this warning", p.Path, source,
-		why, remedy)}})
-	return true
-}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	deploys "github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -30,25 +31,16 @@ type FileChanges struct {
 	Path string
 	// Unknown is set for a path that changes, if it is not known in which files.
 	Unknown bool
-	// Warnings name the edits that do not arrive, each with a remedy.
+	// Refusal stops a deploy of the services that mount the path, because a change cannot arrive.
+	Refusal error
+	// Warnings name what a rollback cannot restore, and what a deploy cannot tell from data.
 	Warnings []string
 }
 
-// mountedAt is where a service sees a volume: the name subpath in it is at target.
-type mountedAt struct {
-	service, target, subpath string
-	// isFile is set if the volume stands for that single file.
-	isFile bool
-}
-
-func mountOf(service string, m mount.Mount) mountedAt {
-	return mountedAt{service, m.Target, m.VolumeOptions.Subpath, isFileVolume(m)}
-}
-
-// newFileChanges translates the names in a volume or an archive. at is zero for an archive.
-func newFileChanges(root string, c checkout.Changes, at mountedAt) FileChanges {
+// newFileChanges translates the names in a volume or an archive. isFile is set for a volume with that single file.
+func newFileChanges(root string, c checkout.Changes, isFile bool) FileChanges {
 	f := FileChanges{Path: root}
-	if at.isFile {
+	if isFile {
 		root = strings.TrimSuffix(root, "/"+path.Base(root))
 	}
 	f.Changes = checkout.Changes{
@@ -56,29 +48,7 @@ func newFileChanges(root string, c checkout.Changes, at mountedAt) FileChanges {
 		Held: inProject(root, c.Held), Missed: inProject(root, c.Missed), Causes: inProject(root, c.Causes),
 		Conflicts: inProject(root, c.Conflicts), Leftovers: inProject(root, c.Leftovers),
 	}
-	if len(c.Conflicts) > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("both a task and your checkout have changed %s, so the task's "+
-			"version stays; to replace it with yours, run `meshswarm cp %s %s`", List(f.Conflicts), f.Conflicts[0],
-			at.pathOf(c.Conflicts[0])))
-	}
-	if len(c.Missed) > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("your edits to %s do not arrive: git ignores them, and tasks have "+
-			"written beside them (%s), so they may be data. If they are not, remove what tasks have added there and "+
-			"deploy again, track yours with `git add -f`, or copy the whole directory with `meshswarm cp`",
-			List(f.Missed), List(f.Causes)))
-	}
 	return f
-}
-
-// pathOf returns a name in the volume as an argument of `meshswarm cp`.
-func (at mountedAt) pathOf(name string) string {
-	subpath := path.Clean(at.subpath)
-	if rest, isBelow := below(subpath, name); isBelow {
-		name = rest
-	} else if name == subpath {
-		name = ""
-	}
-	return at.service + ":" + path.Join(at.target, name)
 }
 
 // List names the first few of some files, and counts the others.
@@ -110,7 +80,8 @@ func compareSent(root string, before, after checkout.Files) FileChanges {
 	if before == nil || after == nil {
 		return FileChanges{Path: root, Unknown: true}
 	}
-	return newFileChanges(root, checkout.Compare(before, after), mountedAt{})
+	const isFileVolume = false
+	return newFileChanges(root, checkout.Compare(before, after), isFileVolume)
 }
 
 // Rollback returns what becomes of the files of a stack if its services get other specs. secrets are the stack's.
@@ -144,8 +115,12 @@ func (s *Swarm) rollback(wanted []swarm.ServiceSpec) (all []FileChanges) {
 			from, to := state.SeedOf(&present, m), state.SeedOf(&c, m)
 			isSame := from != nil && to != nil && from.SecretName == to.SecretName
 			if from != nil && !isSame && !isDone(state.ProjectPath(m)) {
-				all = append(all, s.restoreSeed(spec.Name, m, from, to))
+				all = append(all, s.restoreSeed(m, from, to))
 			}
+		}
+		for _, source := range deploys.EditedBinds(&present, &c) {
+			all = append(all, FileChanges{Path: source, Warnings: []string{fmt.Sprintf("this rollback does not "+
+				"restore %s, which is a path of the node: restore it there, and deploy", source)}})
 		}
 		for _, to := range c.Secrets {
 			root := s.secret(to.SecretName).Spec.Labels[state.LabelProjectPath]
@@ -161,7 +136,7 @@ func (s *Swarm) rollback(wanted []swarm.ServiceSpec) (all []FileChanges) {
 }
 
 // restoreSeed returns what becomes of the volume of a mount that gets an earlier seed, or none.
-func (s *Swarm) restoreSeed(service string, m mount.Mount, from, to *swarm.SecretReference) FileChanges {
+func (s *Swarm) restoreSeed(m mount.Mount, from, to *swarm.SecretReference) FileChanges {
 	root := state.ProjectPath(m)
 	if to == nil {
 		return FileChanges{Path: root, Warnings: []string{fmt.Sprintf("this rollback leaves the files of %s as they "+
@@ -174,12 +149,12 @@ func (s *Swarm) restoreSeed(service string, m mount.Mount, from, to *swarm.Secre
 	have, _ := s.contentsOf(m.Source, before)
 	changes := checkout.NewMerge(have, after).Changes()
 	changes.Leftovers = nil
-	f := newFileChanges(root, changes, mountOf(service, m))
+	f := newFileChanges(root, changes, isFileVolume(m))
 	f.Warnings = rollbackWarnings(f)
 	return f
 }
 
-// rollbackWarnings replaces the warnings of a deploy, whose remedies need a checkout.
+// rollbackWarnings names the files that stay. They refuse no rollback, which is the way out of an outage.
 func rollbackWarnings(f FileChanges) []string {
 	stay := slices.Concat(f.Conflicts, f.Missed)
 	if len(stay) == 0 {

@@ -39,8 +39,8 @@ func (a *adapter) byContest(p *place, volume string) (kind string, _ error) {
 	} else if a.swarm.nodeWithPath(directory.Source) != nil {
 		where = fmt.Sprintf("the empty directory %s", directory.Source)
 	} else {
-		a.note(p.Bind, "%s gets its volume %s back: no node has the directory %s, which was deployed in its place",
-			p.Path, volume, directory.Source)
+		a.explain("mount", p.Path, "it gets its volume %s back: no node has the directory %s, which was deployed in "+
+			"its place", volume, directory.Source)
 		return compose.MountVolume, nil
 	}
 	both := fmt.Sprintf("it has the volume %s, but a deployed service mounts %s", volume, where)

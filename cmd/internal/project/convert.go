@@ -131,6 +131,12 @@ func (a *adapter) note(b compose.Bind, format string, args ...any) {
 	a.Notes = append(a.Notes, fmt.Sprintf("%sservice %s: ", b.At, b.Service)+fmt.Sprintf(format, args...))
 }
 
+// explain adds a line to a dry run. It is for what needs no action.
+func (a *adapter) explain(do, path, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	a.Conversions = append(a.Conversions, Conversion{Do: do, Path: path, Text: text, Known: true})
+}
+
 func (a *adapter) warn(p *place, format string, args ...any) {
 	where := fmt.Sprintf("%sservice %s: %s: ", p.At, p.Service, p.Path)
 	a.Warnings = append(a.Warnings, where+fmt.Sprintf(format, args...))
@@ -346,8 +352,8 @@ func (a *adapter) keep(p *place) {
 		why = "node " + n.name() + " has it"
 	}
 	text := fmt.Sprintf("it stays the path %s of the nodes, because %s; x-mount changes that", source, why)
-	warned := a.warnOfUnused(p, source, why)
-	a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: text, Known: warned})
+	a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: text, Known: a.isBound(p)})
+	a.refuseUnused(p, source)
 }
 
 func (a *adapter) replaceMount(b compose.Bind, change func(*mount.Mount)) {
@@ -386,6 +392,10 @@ func (a *adapter) mountVolume(p *place) {
 		text = "its files are in " + sub + " of volume " + name
 	}
 	a.Conversions = append(a.Conversions, Conversion{Do: "mount", Path: p.Path, Text: text, Known: p.known})
+	if p.withheld != nil {
+		a.reportWithheld(p, p.Path, p.withheld)
+		return
+	}
 	if p.missed != "" {
 		a.Files = append(a.Files, FileChanges{Path: p.Path, Warnings: []string{p.missed}})
 		return
@@ -394,8 +404,8 @@ func (a *adapter) mountVolume(p *place) {
 		return
 	}
 	if _, exists := a.volumes[name]; exists {
-		a.note(p.Bind, "the files in %s are not sent: the service has those of volume %s, and `meshswarm cp` adds to "+
-			"them; to get your edits there, write %s", p.Path, name, line(p.Bind, compose.MountCopy))
+		a.explain("skip", p.Path, "your files are not sent: the service has those of volume %s, and `meshswarm cp` "+
+			"adds to them; to get your edits there, write %s", name, line(p.Bind, compose.MountCopy))
 	} else {
 		a.note(p.Bind, "the files in %s are not sent; to start with them, run `tar -C %[1]s -c . | meshswarm volume "+
 			"import %s` before this deploy, or after removing the stack and that volume", p.Path, name)

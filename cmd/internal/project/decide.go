@@ -39,6 +39,8 @@ type place struct {
 	former *mount.Mount
 	// missed is a warning of files that its plain volume does not receive.
 	missed string
+	// withheld is set if that volume does not receive some files because git does not track them.
+	withheld *origins
 	// err is why it cannot be deployed.
 	err error
 }
@@ -208,6 +210,9 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 			compose.MountSend: sent, compose.MountVolume: volume, compose.MountCopy: root != "",
 		}
 		p.known = deployedAs[p.As]
+		if p.As == compose.MountNode && a.isOwn(p) {
+			a.isBound(p) // it keeps the source that a deploy on the node has given it
+		}
 		return p.As, nil
 	case !a.isOwn(p):
 		return compose.MountNode, nil

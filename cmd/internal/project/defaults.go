@@ -67,7 +67,9 @@ func (a *adapter) startsReceiving(p *place) bool {
 		return false // it stays the node's directory
 	}
 	t := a.newTree()
-	t.origins = &origins{repository: a.repositoryOf(p.Source), trackedOnly: true, doubtsNew: !a.isEmpty(volume)}
+	t.origins = a.originsOf(p.Source)
+	t.origins.trackedOnly = true
+	t.origins.doubtsNew = !a.isEmpty(volume)
 	t.isHidden = func(name string) bool {
 		return slices.ContainsFunc(a.places, func(o *place) bool {
 			isApart := o.As != "" || a.existingRoot(o.Path) == o.Path
@@ -90,7 +92,7 @@ func (a *adapter) startsReceiving(p *place) bool {
 		p.missed = fmt.Sprintf("%s is not sent, because %s started empty; deploy with --adopt-defaults, or write %s",
 			List(inProject(p.Path, tracked)), p.Path, line(p.Bind, compose.MountCopy))
 	case len(t.origins.withheld) > 0 && t.origins.repository != nil && !isImported:
-		p.missed = withheldWarning(p, p.Path, t.origins)
+		p.withheld = t.origins
 	}
 	return false
 }

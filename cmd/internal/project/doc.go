@@ -14,7 +14,8 @@
 //	seed_version.go, versions.go   whether a volume needs a new seed; the versions that the swarm has
 //	leftovers.go                   the untracked files that a new seed takes over from the one before
 //	changes.go                     what a deploy or rollback does to the files, for its plan
-//	bound.go                       edits to paths that stay bind mounts
+//	refusals.go                    the changes that cannot arrive in a volume
+//	bound.go, bound_remote.go      edits to paths that stay bind mounts: on the node, and elsewhere
 //	recorded.go                    the label that tells the backup of them
 //	upload.go                      packing them, into a secret or an image (package checkout)
 //	binds.go                       the nodes to which bind mounts restrict a service

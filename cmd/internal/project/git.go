@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -14,6 +15,8 @@ type repository struct {
 	dir string
 	// tracked has the files in git's index, and the directories above them.
 	tracked map[string]bool
+	// deleted caches deletedSince.
+	deleted map[time.Time]map[string]bool
 }
 
 // git runs a git command that prints names. It starts no program that the repository's settings name.
@@ -35,7 +38,7 @@ func openRepository(dir string) *repository {
 	if err != nil || len(names) == 0 {
 		return nil
 	}
-	r := &repository{dir: dir, tracked: map[string]bool{".": true}}
+	r := &repository{dir: dir, tracked: map[string]bool{".": true}, deleted: map[time.Time]map[string]bool{}}
 	for _, name := range names {
 		for ; !r.tracked[name]; name = path.Dir(name) {
 			r.tracked[name] = true
@@ -66,20 +69,27 @@ func (r *repository) nameOf(file string) string {
 
 func (r *repository) tracks(file string) bool { return r.tracked[r.nameOf(file)] }
 
-// deletedSince returns the files that git tracks no longer, or has tracked at some point after a time, which may be
-// zero. A shallow clone knows of fewer.
+// deletedSince returns the files that are deleted in the working tree, or by a commit after a time, which may be zero.
+// A shallow clone knows of fewer.
 func (r *repository) deletedSince(since time.Time) map[string]bool {
+	if deleted, isKnown := r.deleted[since]; isKnown {
+		return deleted
+	}
+
 	only := []string{"-z", "--name-only", "--no-renames", "--diff-filter=D", "--relative"}
 	log := append([]string{"log", "--format="}, only...)
 	if !since.IsZero() {
 		log = append(log, fmt.Sprintf("--since=@%d", since.Unix()))
 	}
+	// Both fail before the first commit.
+	committed, _ := git(r.dir, log...)
+	uncommitted, _ := git(r.dir, append([]string{"diff", "HEAD"}, only...)...)
+
 	deleted := map[string]bool{}
-	for _, args := range [][]string{log, append([]string{"diff", "HEAD"}, only...)} {
-		names, _ := git(r.dir, args...) // it fails before the first commit
-		for _, name := range names {
-			deleted[name] = true
-		}
+	isBack := func(name string) bool { return r.tracked[name] }
+	for _, name := range append(slices.DeleteFunc(committed, isBack), uncommitted...) {
+		deleted[name] = true
 	}
+	r.deleted[since] = deleted
 	return deleted
 }

@@ -26,17 +26,32 @@ const (
 // succession is a new seed, with what it has to know of the volume's past.
 type succession struct {
 	*tree
+	place  *place
+	uses   []volumeUse
 	source string
-	last   version
-	have   checkout.Contents
+	// lacksPath is set if the checkout has nothing at source.
+	lacksPath bool
+	last      version
+	have      checkout.Contents
 	// holder is the node that has reported have, or nil.
 	holder *Node
 	// carried has the entries of last that the seed takes over, each after its directory.
 	carried checkout.Files
 	// hadEntries has the directories that are not empty in last.
 	hadEntries map[string]bool
-	// deleted has the untracked files that git has tracked since, and then deleted.
-	deleted map[string]bool
+	// displaced has the leftovers that cannot be carried, because the checkout has a file or a link in place of their
+	// directory.
+	displaced []string
+	// changes is what the seed does to the volume if no leftover is removed.
+	changes checkout.Changes
+}
+
+// fileOf returns the local path of a name in the volume.
+func (s *succession) fileOf(name string) string {
+	if isFile(s.source) {
+		return s.source
+	}
+	return filepath.Join(s.source, filepath.FromSlash(name))
 }
 
 // findLeftovers fills in carried.
@@ -63,51 +78,65 @@ func (s *succession) findLeftovers() {
 		if _, exists := local[name]; exists {
 			continue
 		}
-		if e, isLeftover := s.leftover(name); isLeftover && needsDir(path.Dir(name)) {
+
+		e, stays := s.leftover(name)
+		switch {
+		case !stays:
+		case needsDir(path.Dir(name)):
 			s.carried[name] = e
+		case e.Kind != checkout.Directory && isBelowFile(local, name):
+			s.displaced = append(s.displaced, name)
 		}
 	}
+}
+
+// isBelowFile reports whether a tree has something other than a directory above a name.
+func isBelowFile(files checkout.Files, name string) bool {
+	for dir := path.Dir(name); dir != checkout.Top; dir = path.Dir(dir) {
+		if e, exists := files[dir]; exists {
+			return e.Kind != checkout.Directory
+		}
+	}
+	return false
 }
 
 // leftover returns an entry of the last seed that the checkout lacks, and reports whether it has to stay.
 func (s *succession) leftover(name string) (_ checkout.Entry, stays bool) {
 	e := s.last.files[name]
-	file := filepath.Join(s.source, filepath.FromSlash(name))
 	switch {
 	case !e.IsTracked() && e.Origin != checkout.Untracked, s.isLeftOut(name):
 		return asLeftover(name, e), true
 	case e.Kind == checkout.Directory:
 		// git tracks no empty directory. Any other stays if one of its entries does.
-		return asLeftover(name, e), e.Origin != checkout.Tracked && !s.hadEntries[name]
-	case e.Group == "" && s.origins.repository != nil && s.isIgnoredNow(file):
-		e.Origin = checkout.Untracked // as after `git rm --cached`
-		return asLeftover(name, e), true
-	case e.Origin == checkout.Tracked, e.Origin == "" && s.origins.repository == nil:
+		return asLeftover(name, e), (e.Origin != checkout.Tracked || s.lacksPath) && !s.hadEntries[name]
+	}
+
+	isIgnoredNow := e.Group == "" && s.origins.ignores(s.fileOf(name)) // as after `git rm --cached`
+	if !isIgnoredNow && s.wasDeleted(name) {
 		return e, false
 	}
-	// A stored seed of 0.5 does not say whether git tracked the file, and an untracked one may have been committed.
-	return asLeftover(name, e), !s.wasDeleted(file, e.Origin)
+
+	e.Origin = checkout.Untracked
+	return asLeftover(name, e), true
 }
 
-func (s *succession) isIgnoredNow(file string) bool {
-	rules, ignored := ignoreRulesAbove(topOf(s.origins.repository.dir), filepath.Dir(file))
-	return ignored || rules.with(filepath.Dir(file)).ignores(file, 0)
-}
-
-// wasDeleted reports whether git knows that a file was deleted after it was sent.
-func (s *succession) wasDeleted(file string, origin checkout.Origin) bool {
-	r := s.origins.repository
+// wasDeleted reports whether git has tracked a file of the last seed that the checkout lacks.
+func (s *succession) wasDeleted(name string) bool {
+	e, r := s.last.files[name], s.origins.repository
 	if r == nil {
-		return false
+		return e.IsTracked()
 	}
-	if s.deleted == nil {
-		since := s.last.created
-		if origin == "" {
-			since = time.Time{}
-		}
-		s.deleted = r.deletedSince(since)
+
+	// A stored seed of 0.5 has no origins, and a checkout without git has only assumed them.
+	isCertain := s.last.files[checkout.Top].Origin == checkout.Tracked
+	var since time.Time
+	switch {
+	case e.Origin == checkout.Untracked: // it may have been committed
+		since = s.last.created
+	case isCertain && !s.lacksPath: // a sparse checkout lacks whole paths
+		return true
 	}
-	return s.deleted[r.nameOf(file)]
+	return r.deletedSince(since)[r.nameOf(s.fileOf(name))]
 }
 
 // asLeftover returns an entry with the marks that it has when it is carried.
@@ -168,13 +197,9 @@ func (s *succession) drop(isDropped func(name string) bool) {
 	s.entries = slices.DeleteFunc(s.entries, func(e entry) bool { return e.Name == "" })
 }
 
-// trim drops the leftovers that are to be removed, that never have reached the volume, or that are too large. It
-// returns the seed's terms.
-func (s *succession) trim(removes bool) checkout.Terms {
-	var removed []string
-	if removes {
-		removed = checkout.NewMerge(s.have, s.files()).Changes().Leftovers
-	}
+// trim drops the leftovers in removed, which is sorted, and those that never have reached the volume or are too large.
+// It returns the seed's terms.
+func (s *succession) trim(removed []string) checkout.Terms {
 	neverArrived := func(name string) bool { return s.holder != nil && s.have.Sent[name].Kind == "" && s.hasArrived() }
 	isDropped := func(name string) bool {
 		_, isRemoved := slices.BinarySearch(removed, name)
@@ -233,8 +258,13 @@ func (s *succession) strays() (names []string) {
 	return names
 }
 
+// setTerms marks the top of a seed. Its origin records whether git was there to tell the origins of the other entries.
 func (t *tree) setTerms(terms checkout.Terms) {
-	checkout.Mark(&t.entries[0].Header, checkout.Marks{Origin: checkout.Tracked, Terms: terms})
+	marks := checkout.Marks{Origin: checkout.Tracked, Terms: terms}
+	if t.origins.repository == nil {
+		marks.Origin = checkout.Untracked
+	}
+	checkout.Mark(&t.entries[0].Header, marks)
 }
 
 // fetchLeftovers gets the content of the leftovers from the last seed.
@@ -264,7 +294,7 @@ func (s *succession) fetchLeftovers(archives Archives) error {
 			continue
 		}
 		e.content = content
-		e.isSecret = s.isSecret(filepath.Join(s.source, filepath.FromSlash(e.Name)), content, e.Size)
+		e.isSecret = s.isSecret(s.fileOf(e.Name), content, e.Size)
 	}
 	return nil
 }

@@ -22,10 +22,12 @@ const (
 var stories = map[string]func(s *site){
 	"a fresh clone deletes no upload": func(s *site) {
 		s.deploy(ignoresMedia + "+app=1 +old=1 media/a=1 notes=1")
-		s.deployUnchanged(ignoresMedia + "+app=1 +old=1")
-		s.deploy(ignoresMedia + "+app=2")
+		const ignoresNotes = `+.gitignore=media/*\n!.gitkeep\nnotes +media/.gitkeep `
+		s.deployUnchanged(ignoresMedia + "+app=1 +old=1 notes=1")
+		s.refuses(s.newCheckout(ignoresMedia+"+app=2"), ": ./p/notes. ", "once with --remove-leftovers", ".gitignore")
+		s.deploy(ignoresNotes + "+app=2")
 		s.expect("app=2 media/a=1 notes=1")
-		s.expectPlan("Replaced:[./p/app] Removed:[./p/old]", "Leftovers:[./p/media/a ./p/notes]")
+		s.expectPlan("Replaced:[./p/.gitignore ./p/app] Removed:[./p/old]", "Leftovers:[./p/media/a ./p/notes]")
 		if s.record.HoldsData {
 			s.Error("the leftovers tie the volume to its node")
 		}
@@ -72,8 +74,9 @@ var stories = map[string]func(s *site){
 	"a checkout without git and .gitignore changes no origin": func(s *site) {
 		s.deploy(ignoresMedia + "+app=1 media/a=1 notes=1")
 		s.deploy("app=2 media/a=1 media/b=1 notes=1")
-		s.deploy(ignoresMedia)
-		s.expect("media/a=1 media/b=1 notes=1")
+		s.refuses(s.newCheckout(ignoresMedia+"+app=2"), ": ./p/notes. ")
+		s.deploy(ignoresMedia + "+app=2 notes=1")
+		s.expect("app=2 media/a=1 media/b=1 notes=1")
 	},
 	"a project without git loses what it removes": func(s *site) {
 		s.deploy(".gitignore=log a=1 b=1 log=1")
@@ -106,31 +109,25 @@ var stories = map[string]func(s *site){
 			"uploads/theirs=t")
 		s.expectPlan("Held:[./p/uploads/more]", "Warnings:[]")
 	},
-	"an edit that does not arrive has a remedy": func(s *site) {
+	"an ignored file arrives once no task's file is beside it": func(s *site) {
 		const second = ignoresDist + "dist/index=2 dist/assets/2=2"
 		s.deploy(ignoresDist + "dist/index=1 dist/assets/1=1")
 		s.write("dist/stats=t")
 		s.deploy(second)
 		s.expect("dist/assets/1=1 dist/index=1 dist/stats=t")
 		s.deployUnchanged(second)
-		s.expectPlan("edits to ./p/dist/index do not arrive", "(./p/dist/stats)")
+		s.expectPlan("Missed:[./p/dist/index] Causes:[./p/dist/stats]")
 		s.write("-dist/stats")
 		s.deploy(second)
 		s.expect("dist/assets/1=1 dist/assets/2=2 dist/index=2")
 		s.deployUnchanged(second)
 	},
-	"git add -f is another": func(s *site) {
+	"or once git tracks it": func(s *site) {
 		s.deploy(ignoresDist + "dist/settings=1")
 		s.write("dist/state=t")
 		s.deploy(ignoresDist + "dist/settings=2")
 		s.deploy(ignoresDist + "+dist/settings=2")
 		s.expect("dist/settings=2 dist/state=t")
-	},
-	"so has an ignored file that a task has edited": func(s *site) {
-		s.deploy("+.gitignore=.env .env=1")
-		s.write(".env=t")
-		s.deploy("+.gitignore=.env .env=2")
-		s.expectPlan("`meshswarm cp ./p/.env s_a:/p/.env`", "Missed:[]")
 	},
 	"a repository that ignores the whole project is not its own": func(s *site) {
 		for _, content := range []string{"1", "2"} {
@@ -149,7 +146,6 @@ var stories = map[string]func(s *site){
 		s.deployFrom(dir)
 		s.of05 = false
 		s.must(os.Remove(filepath.Join(dir, "p/media/a")))
-		s.must(os.Remove(filepath.Join(dir, "p/notes")))
 		s.must(os.Remove(filepath.Join(dir, "p/empty")))
 		if s.deployFrom(dir) {
 			s.Error("the task is replaced")
@@ -167,7 +163,7 @@ var stories = map[string]func(s *site){
 		s.deploy("+.gitkeep +rule=2 segment=1")
 		s.deploy(".gitkeep rule=3 segment=1")
 		s.expect("data=t rule=3")
-		s.expectPlan("./p/segment is not sent", "from a git checkout")
+		s.expectPlan("./p/segment is not sent", "x-mount: copy")
 		s.readOnly = true
 		s.deploy("+rule=4")
 		s.expect("data=t rule=4")
@@ -186,12 +182,6 @@ var stories = map[string]func(s *site){
 			s.Errorf("%+v", c)
 		}
 		s.deployUnchanged("+.gitkeep +rule=1")
-	},
-	"conflicts are named with a remedy": func(s *site) {
-		s.deploy("+edited=1 +same=1 +removed=1")
-		s.write("edited=t same=t removed=t both=t upload=t")
-		s.deploy("+edited=2 +same=1 +both=x")
-		s.expectPlan("have changed ./p/both, ./p/edited, ./p/removed, so", "cp ./p/both s_a:/p/both")
 	},
 	"older defaults leave it plain": func(s *site) {
 		s.olderDefaults = true

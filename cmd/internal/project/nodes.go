@@ -41,6 +41,8 @@ type Swarm struct {
 	// Secrets are the stack's, and Archives reads the files in them.
 	Secrets  []swarm.Secret
 	Archives Archives
+	// OpenTask returns a reader for the files of a service's running task. It may be nil.
+	OpenTask func(service string) (TaskFiles, error)
 	// Deployed are the stack's services, by name.
 	Deployed map[string]swarm.ServiceSpec
 	// Volumes has the names of all volumes, each with its state.LabelProjectPath.

@@ -3,6 +3,7 @@ package project
 import (
 	"io/fs"
 	"path"
+	"path/filepath"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
@@ -12,6 +13,8 @@ import (
 type origins struct {
 	// repository is nil for a project without git.
 	repository *repository
+	// top is the directory at which the .gitignore files begin to count.
+	top string
 	// before is the deployed seed, if any. It knows what a checkout without .git or .gitignore cannot tell.
 	before checkout.Files
 	// trackedOnly leaves out all that is not tracked. If doubtsNew is set, too, a project without git tracks only
@@ -23,13 +26,31 @@ type origins struct {
 	groups map[string]bool
 }
 
+// originsOf returns what git makes of the files at a source, apart from what earlier deploys have recorded.
+func (a *adapter) originsOf(source string) *origins {
+	o := &origins{repository: a.repositoryOf(source), top: topOf(a.Dir)}
+	if !isInside(o.top, source) {
+		o.top = source
+	}
+	return o
+}
+
+func (o *origins) tracks(file string) bool { return o.repository != nil && o.repository.tracks(file) }
+
+// ignores reports whether a .gitignore lists a file that git does not track. The file need not exist.
+func (o *origins) ignores(file string) bool {
+	dir := filepath.Dir(file)
+	rules, ignored := ignoreRulesAbove(o.top, dir)
+	return !o.tracks(file) && (ignored || rules.with(dir).ignores(file, 0))
+}
+
 // of returns the marks of an entry.
 func (o *origins) of(at position, kind fs.FileMode) checkout.Marks {
 	if at.name == checkout.Top {
 		return checkout.Marks{Origin: checkout.Tracked}
 	}
 	marks := checkout.Marks{Origin: o.origin(at, kind), Group: at.group}
-	mayBeData := marks.Origin == checkout.Untracked || o.repository == nil
+	mayBeData := marks.Origin == checkout.Untracked || o.repository == nil || at.isMounted
 	if mayBeData && at.group == "" && !kind.IsDir() && looksLikeDatabase(at.file) {
 		marks = checkout.Marks{Origin: checkout.Ignored, Group: path.Dir(at.name) + "/*"}
 	}
@@ -42,7 +63,7 @@ func (o *origins) origin(at position, kind fs.FileMode) checkout.Origin {
 	switch {
 	case isIgnored && kind.IsDir():
 		return checkout.Ignored
-	case o.repository != nil && o.repository.tracks(at.file):
+	case at.isMounted, o.tracks(at.file):
 		return checkout.Tracked
 	case o.repository == nil && sent.Origin == checkout.Tracked && sent.Group != "":
 		return checkout.Tracked // by `git add -f`
@@ -87,7 +108,7 @@ func (o *origins) leavesOut(at position, kind fs.FileMode, origin checkout.Origi
 	if !o.trackedOnly || origin == checkout.Tracked {
 		return false
 	}
-	if kind.IsDir() && o.repository != nil && o.repository.tracks(at.file) {
+	if kind.IsDir() && o.tracks(at.file) {
 		return false // it is ignored, but has a file that is not
 	}
 	if origin == checkout.Untracked && !slices.Contains(placeholders, path.Base(at.name)) {

@@ -37,6 +37,8 @@ type deploy struct {
 	choose       Chooser
 	onNode, down bool
 	deployer     bool
+	// running is what the running tasks see, if there are any.
+	running TaskFiles
 	// today is a stack with today's defaults.
 	today bool
 	// of04 leaves the services as 0.4 has stored them: without habits, and with plain archives.
@@ -81,6 +83,9 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
+	}
+	if d.running != nil {
+		s.OpenTask = func(string) (TaskFiles, error) { return d.running, nil }
 	}
 	s.volumeHolders = map[string][]string{d.onNode2: {"node2"}}
 	for name := range strings.FieldsSeq(d.volumes) {
@@ -151,6 +156,7 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 	lines := report.Notes
 	for _, f := range report.Files {
 		report.Warnings = append(report.Warnings, f.Warnings...)
+		refused = errors.Join(refused, f.Refusal)
 	}
 	for _, warning := range report.Warnings {
 		lines = append(lines, "warning: "+warning)

@@ -84,67 +84,93 @@ func (a *adapter) usesOf(volume string) (uses []volumeUse) {
 
 // addSeeds gives every mount of a seeded volume its files. All mounts must have been converted before.
 func (a *adapter) addSeeds() {
+	var all []*succession
 	done := map[string]bool{}
 	for _, p := range a.places {
 		if p.kind != compose.MountCopy || p.err != nil || done[p.root] {
 			continue
 		}
 		done[p.root] = true
-		uses := a.usesOf(a.volumeName(p.root))
-		secret, err := a.addSeed(p, uses)
+
+		s, err := a.newSuccession(p)
 		if err != nil {
 			p.err = a.withRemedy(p, err)
+		} else if s != nil {
+			all = append(all, s)
 		}
-		if secret == "" {
-			continue
+	}
+
+	// Whoever passes --remove-leftovers because of a refusal may have a fresh clone, without the build and the .env.
+	sparesIgnored := slices.ContainsFunc(all, func(s *succession) bool { return len(s.undecided()) > 0 })
+	for _, s := range all {
+		var removed []string
+		switch {
+		case !a.swarm.RemovesLeftovers:
+			a.refuseLeftovers(s)
+		case sparesIgnored, s.lacksPath:
+			removed = s.undecided()
+		default:
+			removed = s.changes.Leftovers
 		}
-		for _, use := range uses {
-			at := &swarm.SecretReferenceFileTarget{Name: path.Clean(use.Target), Mode: state.SeedMode}
-			use.container.Secrets = append(use.container.Secrets, &swarm.SecretReference{SecretName: secret, File: at})
+
+		if err := a.succeed(s, removed); err != nil {
+			s.place.err = a.withRemedy(s.place, err)
 		}
 	}
 }
 
-// addSeed adds the secret with the files of a place's volume, and returns its name; "" if there is none.
-func (a *adapter) addSeed(p *place, uses []volumeUse) (secret string, _ error) {
-	source := p.Source
-	if name, isBelow := below(p.root, p.Path); isBelow {
-		source = filepath.Clean(strings.TrimSuffix(p.Source, filepath.FromSlash(name)))
+// useSeed gives the mounts of a volume the secret with its files.
+func useSeed(uses []volumeUse, secret string) {
+	for _, use := range uses {
+		at := &swarm.SecretReferenceFileTarget{Name: path.Clean(use.Target), Mode: state.SeedMode}
+		use.container.Secrets = append(use.container.Secrets, &swarm.SecretReference{SecretName: secret, File: at})
 	}
+}
+
+// newSuccession reads the files of a place's volume, and its past. It returns nil if the volume keeps its seed.
+func (a *adapter) newSuccession(p *place) (*succession, error) {
 	volume := a.volumeName(p.root)
+	s := &succession{place: p, uses: a.usesOf(volume), source: p.Source}
+	if name, isBelow := below(p.root, p.Path); isBelow {
+		s.source = filepath.Clean(strings.TrimSuffix(p.Source, filepath.FromSlash(name)))
+	}
 	_, exists := a.volumes[volume]
-	if exists && isMissing(source) {
-		return a.keepSeed(p)
+	s.lacksPath = exists && isMissing(s.source)
+
+	wasFile := a.seeded[volume] == state.SeededFile
+	if exists && !s.lacksPath && p.root == p.Path && wasFile != isFile(s.source) {
+		return nil, fmt.Errorf("%w: choose another name, or remove the stack and volume %s", errOtherType, volume)
 	}
-	if wasFile := a.seeded[volume] == state.SeededFile; exists && p.root == p.Path && wasFile != isFile(source) {
-		return "", fmt.Errorf("%w: choose another name, or remove the stack and volume %s", errOtherType, volume)
-	}
-	s := &succession{source: source}
+
 	o, err := a.originsFor(p, s)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	t, err := a.readSeed(p, source, uses, o)
-	if err != nil {
-		return "", err
+	canTellDeletions := o.repository != nil && s.last.isDeployed && s.last.files != nil && !wasFile
+	if s.lacksPath && !canTellDeletions {
+		return nil, a.keepSeed(s)
 	}
-	if !exists && !a.isSourceTree(source) {
-		if len(t.data) > 0 {
-			return "", fmt.Errorf("%s is a program's data, and may be this machine's own", t.data[0])
+
+	if err := a.readSeed(s, o); err != nil {
+		return nil, err
+	}
+	if !exists && !a.isSourceTree(s.source) {
+		if len(s.data) > 0 {
+			return nil, fmt.Errorf("%s is a program's data, and may be this machine's own", s.data[0])
 		}
-		if len(t.unreadable) > 0 {
-			return "", fmt.Errorf("%s cannot be read", filepath.Join(source, t.unreadable[0]))
+		if len(s.unreadable) > 0 {
+			return nil, fmt.Errorf("%s cannot be read", s.fileOf(s.unreadable[0]))
 		}
 	}
-	if len(t.data) > 0 {
-		a.note(p.Bind, "%s: this machine's databases are not sent: %s", p.root, List(t.data))
-	}
-	if len(t.unreadable) > 0 {
-		a.warn(p, "what cannot be read is not sent: %s", List(t.unreadable))
-	}
-	a.noteScript(p, t.script)
-	s.tree = t
-	return a.succeed(p, s, uses)
+	a.reportUnsent(s)
+	a.noteScript(p, s.script)
+
+	s.findLeftovers()
+	s.addLeftovers()
+	s.requireMounts(s.uses)
+	s.setTerms(checkout.Terms{TrackedOnly: o.trackedOnly, Removed: s.last.files[checkout.Top].Terms.Removed})
+	s.changes = checkout.NewMerge(s.have, s.files()).Changes()
+	return s, nil
 }
 
 // originsFor reads the past of a place's volume into s, and returns what finds the origins of its files.
@@ -156,12 +182,10 @@ func (a *adapter) originsFor(p *place, s *succession) (_ *origins, err error) {
 		}
 		s.have, s.holder = a.swarm.contentsOf(volume, s.last.files)
 	}
-	o := &origins{before: s.last.files}
+	o := a.originsOf(s.source)
+	o.before = s.last.files
 	if o.before == nil {
 		o.before = s.have.Sent
-	}
-	if isDir(s.source) {
-		o.repository = a.repositoryOf(s.source)
 	}
 	wantsAll := slices.ContainsFunc(a.places, func(q *place) bool {
 		return q.Path == p.root && q.As == compose.MountCopy
@@ -174,40 +198,46 @@ func (a *adapter) originsFor(p *place, s *succession) (_ *origins, err error) {
 
 var errOtherType = errors.New("it has changed between a file and a directory")
 
-// keepSeed returns the deployed seed, if any, of a volume whose path this checkout lacks, as when git ignores it. The
-// volume keeps its files.
-func (a *adapter) keepSeed(p *place) (secret string, _ error) {
+// keepSeed keeps the deployed seed, if any, of a volume whose path this checkout lacks, and git cannot tell why.
+func (a *adapter) keepSeed(s *succession) error {
+	p := s.place
 	deployed := a.deployedArchive(a.seedName(p.root))
 	if deployed == nil && a.isFileVolume(p) {
-		return "", errors.New("it is missing")
+		return errors.New("it is missing")
 	}
+
 	a.note(p.Bind, "%s is missing here, so volume %s keeps the files that it has", p.root, a.volumeName(p.root))
-	if deployed == nil {
-		return "", nil
+	if deployed != nil {
+		a.keepSecret(s, deployed.SecretName)
 	}
-	a.keepSecret(p, deployed.SecretName)
-	return deployed.SecretName, nil
+	return nil
 }
 
-// readSeed reads the files of a volume. It leaves out what no mount shows, such as node_modules.
-func (a *adapter) readSeed(p *place, source string, uses []volumeUse, o *origins) (*tree, error) {
-	if err := a.checkSource(p, source); err != nil {
-		return nil, err
-	}
-	t := a.newTree()
+// readSeed reads the files of a volume into s. It leaves out what no mount shows, such as node_modules.
+func (a *adapter) readSeed(s *succession, o *origins) error {
+	t, uses := a.newTree(), s.uses
+	s.tree = t
 	t.origins = o
 	t.isHidden = func(name string) bool {
 		covers := func(u volumeUse) bool { return slices.Contains(u.inner, name) }
 		shows := func(u volumeUse) bool { return u.sees(name) && !covers(u) }
 		return slices.ContainsFunc(uses, covers) && !slices.ContainsFunc(uses, shows)
 	}
-	name := "."
-	if isFile(source) {
-		name = path.Base(p.root)
-		t.require(".")
-		t.setTerms(checkout.Terms{})
+	if s.lacksPath { // git removes a directory with its last file
+		t.require(checkout.Top)
+		t.entries[0].Mode = int64(s.last.files[checkout.Top].Mode)
+		return nil
 	}
-	return t, t.read(a.Dir, source, name)
+
+	if err := a.checkSource(s.place, s.source); err != nil {
+		return err
+	}
+	name := checkout.Top
+	if isFile(s.source) {
+		name = path.Base(s.place.root)
+		t.require(checkout.Top)
+	}
+	return t.read(a.Dir, s.source, name)
 }
 
 // requireMounts makes sure that a volume gets what is mounted from it or on it.

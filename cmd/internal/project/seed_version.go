@@ -1,7 +1,6 @@
 package project
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -13,25 +12,21 @@ import (
 // A new version of a seed replaces the tasks of its services. So the deployed version stays if it has the same files,
 // whatever its format, and whatever git has made of them since.
 
-// succeed returns the name of the secret with a volume's next seed, which may be the deployed one.
-func (a *adapter) succeed(p *place, s *succession, uses []volumeUse) (secret string, _ error) {
-	s.findLeftovers()
-	s.addLeftovers()
-	s.requireMounts(uses)
-	lastTerms := s.last.files[checkout.Top].Terms
-	s.setTerms(checkout.Terms{TrackedOnly: s.origins.trackedOnly, Removed: lastTerms.Removed})
-	changes := checkout.NewMerge(s.have, s.files()).Changes()
+// succeed gives a volume its next seed, which may be the deployed one. removed has the leftovers that it is to lack.
+func (a *adapter) succeed(s *succession, removed []string) error {
+	p := s.place
 	hasSameFiles := s.last.isDeployed && s.files().SameContent(s.last.files)
-	removes := a.swarm.RemovesLeftovers && len(changes.Leftovers) > 0
-	if hasSameFiles && !removes && !s.needsAnotherRound(changes) {
+	if hasSameFiles && len(removed) == 0 && !s.needsAnotherRound(s.changes) {
+		changes := s.changes
 		changes.Added, changes.Replaced, changes.Removed, changes.Held = nil, nil, nil, nil
-		a.addChanges(p, s.tree, changes, uses)
-		a.keepSecret(p, s.last.name)
-		return s.last.name, nil
+		a.addChanges(s, changes)
+		a.keepSecret(s, s.last.name)
+		return nil
 	}
-	terms := s.trim(removes)
+
+	terms := s.trim(removed)
 	if hasSameFiles {
-		terms.Round = lastTerms.Round + 1
+		terms.Round = s.last.files[checkout.Top].Terms.Round + 1
 	}
 	strays := s.strays()
 	if len(strays) > 0 && !s.have.HoldsData && s.holder != nil {
@@ -44,13 +39,14 @@ func (a *adapter) succeed(p *place, s *succession, uses []volumeUse) (secret str
 	terms.Incomplete = terms.Incomplete || isUnknown
 	s.setTerms(terms)
 	if err := s.fetchLeftovers(a.swarm.Archives); err != nil {
-		return "", err
+		return err
 	}
 	if exists {
-		a.addChanges(p, s.tree, checkout.NewMerge(s.have, s.files()).Changes(), uses)
+		a.addChanges(s, checkout.NewMerge(s.have, s.files()).Changes())
 	}
-	secret = a.seedName(p.root)
-	return secret, a.pack(secret, p.root, s.tree)
+
+	useSeed(s.uses, a.seedName(p.root))
+	return a.pack(a.seedName(p.root), p.root, s.tree)
 }
 
 // needsAnotherRound reports whether the deployed seed has files that were left alone, and would arrive now: what tasks
@@ -67,27 +63,18 @@ func (s *succession) needsAnotherRound(c checkout.Changes) bool {
 }
 
 // keepSecret has the stack use a version of a seed that the swarm has.
-func (a *adapter) keepSecret(p *place, name string) {
+func (a *adapter) keepSecret(s *succession, name string) {
 	spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}}
-	a.Secrets = append(a.Secrets, compose.Secret{Key: p.root, External: true, Spec: spec})
+	a.Secrets = append(a.Secrets, compose.Secret{Key: s.place.root, External: true, Spec: spec})
+	useSeed(s.uses, name)
 }
 
-// addChanges reports what becomes of the files of a place's volume.
-func (a *adapter) addChanges(p *place, t *tree, c checkout.Changes, uses []volumeUse) {
-	c.Conflicts = slices.DeleteFunc(c.Conflicts, t.isLeftOut)
-	use := uses[max(0, slices.IndexFunc(uses, func(u volumeUse) bool { return !u.ReadOnly }))]
-	f := newFileChanges(p.root, c, mountOf(use.service, use.Mount))
-	if len(t.origins.withheld) > 0 {
-		f.Warnings = append(f.Warnings, withheldWarning(p, p.root, t.origins))
-	}
-	a.Files = append(a.Files, f)
-}
+// addChanges reports what becomes of the files of a volume, and refuses the edits that cannot arrive.
+func (a *adapter) addChanges(s *succession, c checkout.Changes) {
+	c.Conflicts = slices.DeleteFunc(slices.Clone(c.Conflicts), s.isLeftOut)
+	c.Conflicts = slices.DeleteFunc(c.Conflicts, s.isSettled())
+	a.Files = append(a.Files, newFileChanges(s.place.root, c, isFileVolume(s.uses[0].Mount)))
 
-func withheldWarning(p *place, root string, o *origins) string {
-	remedy := "run `git add`, or to send all files,"
-	if o.repository == nil {
-		remedy = "deploy from a git checkout, or to send all files,"
-	}
-	return fmt.Sprintf("%s is not sent: %s started empty, so it receives only what git tracks; %s write %s",
-		List(inProject(root, o.withheld)), root, remedy, line(p.Bind, compose.MountCopy))
+	a.refuseEdits(s, c)
+	a.reportWithheld(s.place, s.place.root, s.origins)
 }

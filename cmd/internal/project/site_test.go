@@ -32,6 +32,8 @@ type site struct {
 	// of05 has the swarm store seeds as 0.5 did, without origins.
 	of05, olderDefaults bool
 	readOnly, removes   bool
+	// hashesLittle has the node report only the size of an edited file, as that of 0.6 does.
+	hashesLittle bool
 
 	secrets []swarm.Secret
 	// history has the spec of each deploy that has changed it. report is that of the last deploy.
@@ -74,7 +76,7 @@ func (s *site) contents() checkout.Contents {
 	for name, content := range s.files {
 		hash, _ := checkout.Hash(strings.NewReader(content))
 		if c.Sent[name].Hash != hash {
-			c.Changed[name] = checkout.Entry{Kind: checkout.File, Hash: hash}
+			c.Changed[name] = checkout.Entry{Kind: checkout.File, Hash: hash, Size: int64(len(content))}
 		}
 	}
 	for name, e := range c.Sent {
@@ -98,6 +100,12 @@ func (s *site) swarm() *Swarm {
 	if s.files != nil {
 		w.Volumes["s_p"], w.Seeded["s_p"] = "./p", s.labels[state.LabelSeeded]
 		n, contents := &w.Nodes[0], s.contents()
+		for name, e := range contents.Changed {
+			if s.hashesLittle && e.Size != contents.Sent[name].Size {
+				e.Hash = ""
+				contents.Changed[name] = e
+			}
+		}
 		encoded, err := contents.Encode()
 		s.must(err)
 		n.Contents, n.ChangedFiles = map[string][]byte{"s_p": encoded}, map[string]map[string]string{"s_p": {}}
@@ -143,6 +151,30 @@ func (s *site) deploy(files string) (restarts bool) { return s.deployFrom(s.newC
 // deployFrom reports whether the deploy has replaced the task.
 func (s *site) deployFrom(dir string) (restarts bool) {
 	s.Helper()
+	restarts, refusal := s.try(dir)
+	s.must(refusal)
+	return restarts
+}
+
+// refuses expects the refusal of a deploy, with some parts, and returns it.
+func (s *site) refuses(dir string, parts ...string) string {
+	s.Helper()
+	_, refusal := s.try(dir)
+	if refusal == nil {
+		s.Fatalf("the deploy is not refused: %+v", s.report.Files)
+	}
+
+	for _, part := range append(parts, "c.yml:2: service a: ") {
+		if !strings.Contains(refusal.Error(), part) {
+			s.Errorf("the refusal lacks %q: %v", part, refusal)
+		}
+	}
+	return refusal.Error()
+}
+
+// try deploys a checkout, unless a change cannot arrive.
+func (s *site) try(dir string) (restarts bool, refusal error) {
+	s.Helper()
 	mount := "./p:/p"
 	if s.readOnly {
 		mount += ":ro"
@@ -155,6 +187,13 @@ func (s *site) deployFrom(dir string) (restarts bool) {
 		Adapt: func(p *compose.Project) { s.report, refused = Adapt(p, s.swarm(), nil) },
 	})
 	s.must(errors.Join(err, refused))
+	for _, f := range s.report.Files {
+		refusal = errors.Join(refusal, f.Refusal)
+	}
+	if refusal != nil {
+		return false, refusal
+	}
+
 	spec := stack.Services[0].Spec
 	for _, r := range spec.TaskTemplate.ContainerSpec.Secrets {
 		r.SecretID = r.SecretName
@@ -163,7 +202,7 @@ func (s *site) deployFrom(dir string) (restarts bool) {
 			r.SecretName = r.SecretID
 		}
 	}
-	return s.run(spec)
+	return s.run(spec), nil
 }
 
 // store returns the name and ID of the version with a secret's content.

@@ -25,7 +25,7 @@ func (a *adapter) adaptTimeZone() {
 			return n.admits(&a.Service(b.Service).Spec) && (!answered || found.Exists)
 		}
 		if isOptional && !slices.ContainsFunc(a.swarm.Nodes, mayHaveIt) {
-			a.note(b, "no node has %s, so it is not mounted", m.Source)
+			a.explain("omit", b.Path, "no node has %s, so it is not mounted", m.Source)
 			a.removeMount(b)
 		}
 	}

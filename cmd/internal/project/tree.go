@@ -124,6 +124,7 @@ func (t *tree) read(project, source, name string) error {
 		}
 	}
 	at.file, at.name = source, name
+	at.isMounted = true
 	return t.add(at, info)
 }
 
@@ -133,6 +134,8 @@ type position struct {
 	rules      ignoreRules
 	// group is the checkout.Marks.Group of an entry that git ignores.
 	group string
+	// isMounted is set for the path itself, which is sent whatever git makes of it.
+	isMounted bool
 }
 
 func (t *tree) add(at position, info fs.FileInfo) (err error) {

@@ -104,6 +104,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 		}
 	}
 	obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o))
+	obstacles = errors.Join(obstacles, o.checkFiles())
 	if err := omitSharedAliases(ctx, p, node, o); err != nil {
 		return errors.Join(obstacles, err)
 	}

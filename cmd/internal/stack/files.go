@@ -2,6 +2,7 @@ package stack
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/docker/docker/client"
@@ -13,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/defaults"
 )
 
@@ -34,8 +36,9 @@ func (f *projectFiles) fileFlags() []cli.Flag {
 
 // adaptPaths asks the swarm about the project's paths, and replaces their mounts. obstacles lists what the nodes could
 // not run, and unreached is why the swarm could not be asked.
-func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose project.Chooser) (obstacles,
-	unreached error) {
+func (o *Options) adaptPaths(
+	ctx context.Context, p *command.Program, node *client.Client, choose project.Chooser,
+) (obstacles, unreached error) {
 	found, unreached := project.Ask(ctx, node, o.files)
 	if unreached != nil {
 		return nil, unreached
@@ -45,8 +48,20 @@ func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose pr
 	found.RemovesLeftovers = o.removeLeftovers
 	found.TodaysDefaults = o.hasDefault(defaults.ProjectPaths)
 	found.GetsDevices = o.hasDefault(defaults.Devices)
+	found.OpenTask = func(name string) (project.TaskFiles, error) { return service.OpenFiles(ctx, p, node, name) }
 	o.paths, obstacles = project.Adapt(o.files, found, choose)
 	return obstacles, nil
+}
+
+// checkFiles refuses the changes of files that cannot arrive.
+func (o *Options) checkFiles() error {
+	var refusals []error
+	for _, c := range o.paths.Files {
+		if o.mountsPath(c) {
+			refusals = append(refusals, c.Refusal)
+		}
+	}
+	return errors.Join(refusals...)
 }
 
 // explainPaths prints what becomes of the project's paths. invalid is the error in the Compose files, if they have one.

@@ -26,14 +26,8 @@ func (plan *stackPlan) printFiles(ctx context.Context) {
 			fmt.Fprintln(plan.p.Out, line)
 		}
 	}
-	var leftovers []string
 	for _, c := range changes {
-		leftovers = append(leftovers, c.Leftovers...)
 		plan.o.missedEdits = append(plan.o.missedEdits, c.Warnings...)
-	}
-	if len(leftovers) > 0 {
-		plan.o.note(plan.p, "untracked files of earlier deploys stay, although this checkout lacks them: %s; "+
-			"--remove-leftovers removes them", project.List(leftovers))
 	}
 	if plan.o.DryRun || changesServices {
 		plan.warnOfFiles()
@@ -49,12 +43,15 @@ func (plan *stackPlan) warnOfFiles() {
 
 // fileLines returns one line for each kind of change. asSteps gives them the columns of a dry run.
 func fileLines(changes []project.FileChanges, asSteps bool) (lines []string) {
-	var added, replaced, removed, left []string
+	var added, replaced, removed, left, leftovers []string
 	for _, c := range changes {
 		added = append(added, c.Added...)
 		replaced = append(replaced, c.Replaced...)
 		removed = append(removed, c.Removed...)
 		left = slices.Concat(left, c.Conflicts, c.Held)
+		if asSteps {
+			leftovers = append(leftovers, c.Leftovers...)
+		}
 		if c.Unknown {
 			replaced = append(replaced, c.Path)
 		}
@@ -67,6 +64,7 @@ func fileLines(changes []project.FileChanges, asSteps bool) (lines []string) {
 		{doUpdate, "Replacing", "", replaced},
 		{doRemove, "Removing", "", removed},
 		{doKeep, "Leaving alone", ": tasks have written there", left},
+		{doKeep, "", ": this checkout lacks them, and git does not track them", leftovers},
 	} {
 		if len(kind.names) == 0 {
 			continue
@@ -88,7 +86,7 @@ func (plan *stackPlan) fileChanges(ctx context.Context) (changes []project.FileC
 		return plan.restoredFiles(ctx)
 	}
 	for _, c := range plan.o.paths.Files {
-		if plan.mountsPath(c) {
+		if plan.o.mountsPath(c) {
 			changes = append(changes, c)
 		}
 	}
@@ -116,10 +114,10 @@ func (plan *stackPlan) restoredFiles(ctx context.Context) []project.FileChanges 
 	return project.Rollback(ctx, plan.node, deployed, wanted, plan.have.secrets)
 }
 
-// mountsPath reports whether one of the plan's services mounts a path. `deploy STACK SERVICE` leaves others out.
-func (plan *stackPlan) mountsPath(c project.FileChanges) bool {
-	return plan.o.chosen == nil || slices.ContainsFunc(plan.o.files.Binds, func(b compose.Bind) bool {
-		return plan.o.chosen[b.Service] && (b.Path == c.Path || strings.HasPrefix(b.Path, c.Path+"/"))
+// mountsPath reports whether one of the deploy's services mounts a path. `deploy STACK SERVICE` leaves others out.
+func (o *Options) mountsPath(c project.FileChanges) bool {
+	return o.chosen == nil || slices.ContainsFunc(o.files.Binds, func(b compose.Bind) bool {
+		return o.chosen[b.Service] && (b.Path == c.Path || strings.HasPrefix(b.Path, c.Path+"/"))
 	})
 }
 

@@ -27,6 +27,7 @@ func TestFileLines(t *testing.T) {
 		"update  files    ./certs, ./index.html",
 		"remove  files    " + output.OneLine("./conf/old\nrule"),
 		"keep    files    ./settings, ./uploads/mine: tasks have written there",
+		"keep    files    ./old: this checkout lacks them, and git does not track them",
 	}
 	const asSteps = true
 	if diff := cmp.Diff(want, fileLines(changes, asSteps)); diff != "" {

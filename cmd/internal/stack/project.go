@@ -43,7 +43,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 			unreached = o.askDefaults(ctx, node, files.Name)
 		}
 		if unreached == nil {
-			obstacles, unreached = o.adaptPaths(ctx, node, choose)
+			obstacles, unreached = o.adaptPaths(ctx, p, node, choose)
 		}
 	}
 	stack, err := compose.Load(ctx, from)

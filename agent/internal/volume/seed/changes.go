@@ -36,6 +36,9 @@ type Comparison struct {
 	Found Files
 }
 
+// maxCompared is the size, in bytes, up to which Comparison.Found has the hash of each edited file.
+const maxCompared = 1 << 20
+
 // errEnough ends a search at its limit.
 var errEnough = errors.New("enough changes were found")
 
@@ -133,7 +136,9 @@ func (s *search) visit(name string, found Entry, hashOf func() (string, error)) 
 	if mayBe(seeded) && !s.Thorough && found.Modified == seeded.Modified {
 		return nil
 	}
-	if mayBe(seeded) || mayBe(s.Offered[name]) {
+	// A deploy compares an edited file with the checkout's, which the user may have made the same.
+	isCompared := s.Found != nil && wasSeeded && found.Kind == File && found.Size <= maxCompared
+	if mayBe(seeded) || mayBe(s.Offered[name]) || isCompared {
 		if found.Hash, err = hashOf(); err != nil {
 			return err
 		}

@@ -231,3 +231,17 @@ func TestUpdateFollowsPlan(t *testing.T) {
 		}
 	})
 }
+
+// A deploy has to see that the user has fetched an edited file, whose size no seed has had.
+func TestEditedFilesAreHashed(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte("longer"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	c := Comparison{Seeded: Files{"app.js": {Kind: File, Size: 1}}, Limit: 2, Found: Files{}}
+	_, err := c.InDirectory(dir)
+	if want, _ := checkout.Hash(strings.NewReader("longer")); err != nil || c.Found["app.js"].Hash != want {
+		t.Errorf("found %+v (%v), want the hash %s", c.Found, err, want)
+	}
+}

@@ -1,0 +1,87 @@
+package project
+
+import (
+	"io/fs"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
+)
+
+// taskFiles has the content of each path. The node has written those that begin with "later" after the checkout's.
+type taskFiles map[string]string
+
+func (f taskFiles) Close() error { return nil }
+
+func (f taskFiles) Entry(path string, _ int64) (e checkout.Entry, err error) {
+	content, exists := f[path]
+	if !exists {
+		return e, fs.ErrNotExist
+	}
+
+	e.Kind = checkout.File
+	if strings.HasPrefix(content, "later") {
+		e.Modified = time.Now().Add(time.Hour).Unix()
+	}
+	e.Hash, err = checkout.Hash(strings.NewReader(content))
+	return e, err
+}
+
+func TestEditsOfNodesPathsElsewhere(t *testing.T) {
+	const (
+		files = "app.conf=1 certs/a.pem=1 lists/bad=1 up/a=1"
+		rest  = ", './certs:/certs:ro', './lists:/lists:ro', './up:/up'"
+	)
+	mounts := a("'./app.conf:/d:ro'" + rest)
+	onNode := deploy{onNode: true, today: true, files: files, services: mounts,
+		has: "$DIR/app.conf $DIR/certs $DIR/lists $DIR/up"}
+	with := func(as string) string {
+		return a("{type: bind, source: ./app.conf, target: /d, read_only: true, x-mount: " + as + "}" + rest)
+	}
+	task := func(path, content string) taskFiles {
+		f := taskFiles{"/d": "1", "/certs/a.pem": "1", "/lists/bad": "1"}
+		f[path] = content
+		return f
+	}
+
+	for name, c := range map[string]struct {
+		services string
+		running  TaskFiles
+		more     string
+		want     []string
+	}{
+		"the same files": {mounts, task("/up/a", "other"), "", []string{"!error", "!not used"}},
+		"an edit": {mounts, task("/d", "0"), "", []string{
+			"error: c.yml:2: service a: your edit of ./app.conf cannot arrive", "x-mount: send}", "x-mount: node}"}},
+		"a new file":          {mounts, task("/d", "1"), " lists/new=1", []string{"error:", "./lists/new"}},
+		"yours is sent":       {with("send"), task("/d", "0"), "", []string{"!error", "[.]@/d"}},
+		"the node's stays":    {with("node"), task("/d", "0"), "", []string{"!error", "001/shop/app.conf@/d:ro"}},
+		"a program renews it": {mounts, task("/lists/bad", "later"), "", []string{"!error", "!not used"}},
+		"another certificate": {mounts, task("/certs/a.pem", "2"), "", []string{"!error", "in ./certs are not used"}},
+		"no task runs":        {mounts, nil, "", []string{"!error", "in ./app.conf are not used"}},
+	} {
+		now := deploy{today: true, files: files + c.more, services: c.services, running: c.running}
+		t.Run(name, adaptation{before: onNode, now: now, want: c.want}.check)
+	}
+}
+
+func TestRollbackOfNodesPaths(t *testing.T) {
+	specWith := func(content string) swarm.ServiceSpec {
+		d := deploy{onNode: true, today: true, files: "c=" + strings.Repeat(content, guessableSize), has: "$DIR/c",
+			services: a("'./c:/c:ro'")}
+		stack, _ := d.run(t, nil)
+		stack.Services[0].Spec.TaskTemplate.ContainerSpec.Mounts[0].Source = "/shop/c"
+		return stack.Services[0].Spec
+	}
+
+	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{"s_a": specWith("2")}}
+	if got := s.rollback([]swarm.ServiceSpec{specWith("1")}); len(got) != 1 || got[0].Path != "/shop/c" {
+		t.Errorf("the rollback of an edit reports %+v, want a warning of /shop/c", got)
+	}
+	if got := s.rollback([]swarm.ServiceSpec{specWith("2")}); len(got) > 0 {
+		t.Errorf("a rollback without an edit reports %+v", got)
+	}
+}
