@@ -30,6 +30,7 @@ func deployerImageRules() map[string]deployerRule {
 			params: deployerBuildParams + " buildid", serve: (*Server).recordingBuildForDeployer, streams: true,
 		},
 
+		"GET " + ownapi.PathKnownTag:    {params: ownapi.ParamImage, serve: (*Server).knownTag},
 		"POST " + ownapi.PathPlanBuild:  {serve: (*Server).planBuild},
 		"POST " + ownapi.PathBaseImages: {serve: (*Server).provideBases},
 		"POST " + ownapi.PathTagBuild:   {serve: (*Server).tagBuild},

@@ -25,6 +25,7 @@ const maxBuildInputs = 128
 
 func (s *Server) addImageRoutes(add func(method, path string, p servedBy, h httputils.APIFunc)) {
 	add(http.MethodGet, "/distribution/{name...}/json", byNode, s.inspectDistribution)
+	add(http.MethodGet, ownapi.PathKnownTag, byNode, s.leader.caughtUp(s.knownTag))
 	add(http.MethodPost, ownapi.PathPlanBuild, byNode, s.leader.caughtUp(s.planBuild))
 	add(http.MethodPost, ownapi.PathBaseImages, byNode, s.provideBases)
 	add(http.MethodPost, ownapi.PathTagBuild, byNode, s.tagBuild)
@@ -133,8 +134,8 @@ func (s *Server) planBuild(ctx context.Context, w http.ResponseWriter, r *http.R
 	if n := v.Node(lastBuilder(v, b.Stack)); n != nil && n.ID != self && n.Status.State == swarm.NodeStateReady {
 		plan.NodeID = n.ID
 	}
-	// On the manager that has run the build, its cache decides, which knows the inputs better.
-	if name, same := sameBuild(v, b); same != nil && same.Builds[name].NodeID != self {
+	// No cache is needed for that, so an unchanged build gives the same image even after a cleanup.
+	if name, same := sameBuild(v, b); same != nil {
 		isLeft := len(s.describeAll(ctx, []string{name})) > 0
 		if isLeft && hasBases(same.Builds[name], s.describeAll(ctx, b.Bases)) {
 			plan.Same = same.ID
@@ -197,7 +198,7 @@ func (s *Server) tagBuild(ctx context.Context, w http.ResponseWriter, r *http.Re
 	tags := append([]string{unique}, b.Tags...)
 	v, _ := s.imageRecords()
 	var record state.Image
-	if build, isSame := s.otherManagersBuild(v.Image(id), b); isSame {
+	if build, isSame := s.otherNodesBuild(ctx, v.Image(id), b); isSame {
 		record = state.Image{
 			ID: id, Origin: state.ImageDeployBuilt, Platform: v.Image(id).Platform, At: s.cfg.Now(),
 			Builds: map[string]state.ImageBuild{unique: build},
@@ -212,16 +213,22 @@ func (s *Server) tagBuild(ctx context.Context, w http.ResponseWriter, r *http.Re
 	return httputils.WriteJSON(w, http.StatusOK, ownapi.TaggedBuild{Name: unique, Platform: record.Platform})
 }
 
-// otherManagersBuild returns the build of an image that another manager has run with the inputs of b, for its stack or
-// its tag. i may be nil.
-func (s *Server) otherManagersBuild(i *state.Image, b ownapi.Build) (_ state.ImageBuild, found bool) {
+// otherNodesBuild returns the build of an image that was run with the inputs of b, for its stack or its tag, unless
+// this manager has run it and still has the image. i may be nil.
+func (s *Server) otherNodesBuild(ctx context.Context, i *state.Image, b ownapi.Build) (_ state.ImageBuild, found bool) {
 	if i == nil || b.Inputs == "" {
 		return state.ImageBuild{}, false
 	}
 	unique, _ := stackimage.Unique(b.Tags[0], i.ID) // readBuild has checked the tag
 	for name, build := range i.Builds {
 		isOwners := name == unique || (build.Stack == b.Stack && stackimage.StackOf(name) == stackimage.StackOf(unique))
-		if isOwners && build.Inputs == b.Inputs && build.NodeID != s.cfg.Node.Status().NodeID {
+		if !isOwners || build.Inputs != b.Inputs {
+			continue
+		}
+		if build.NodeID != s.cfg.Node.Status().NodeID {
+			return build, true
+		}
+		if _, err := s.findImage(ctx, i.ID); err != nil {
 			return build, true
 		}
 	}

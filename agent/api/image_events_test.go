@@ -248,6 +248,42 @@ func TestPlanBuild(t *testing.T) {
 	check("a new base", same, "")
 }
 
+// An unchanged build needs no cache, even on the manager that has run it.
+func TestPlanOwnBuild(t *testing.T) {
+	s := newRecordingSwarm(t)
+	api, b := ownapi.New(s.Client), ownapi.Build{Stack: "shop", Tags: []string{"app"}, Inputs: "files"}
+	if _, err := api.TagBuild(t.Context(), idOf("1"), b); err != nil {
+		t.Fatal(err)
+	}
+	if plan, err := api.PlanBuild(t.Context(), b); err != nil || plan.Same != idOf("1") {
+		t.Errorf("the plan for the same files is %+v, %v, want the same image", plan, err)
+	}
+}
+
+func TestKnownTag(t *testing.T) {
+	s := newRecordingSwarm(t)
+	s.build(t, "{}", "", "acme/web:1")
+	for name, login := range map[string]string{"private": "login", "public": ""} {
+		service := &state.Service{ID: name, RegistryAuth: login}
+		service.Spec.Name = name
+		service.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "acme/web:0"}
+		s.cluster.apply(t, state.Op{Action: state.Create, Object: service})
+	}
+
+	api := ownapi.New(s.Client)
+	known, err := api.KnownTag(t.Context(), "acme/web:1")
+	if err != nil || known.Image == nil || fmt.Sprint(known.WithLogin) != "[private]" {
+		t.Errorf("a build: %+v, %v, want its image and the service private", known, err)
+	}
+	known, err = api.KnownTag(t.Context(), "redis:7")
+	if err != nil || known.Image != nil || len(known.WithLogin) > 0 {
+		t.Errorf("a registry's image: %+v, %v, want nothing", known, err)
+	}
+	if got := s.requests(); got != "" {
+		t.Errorf("the registry got the requests %s, want none", got)
+	}
+}
+
 // A deployer cannot name, take or look for images outside its stacks.
 func TestDeployerBuildsStayInStack(t *testing.T) {
 	s := newImageSwarm(t)
@@ -269,6 +305,12 @@ func TestDeployerBuildsStayInStack(t *testing.T) {
 		isRecorded := len(s.cluster.store.View().Images()) > 0
 		if code != tt.want || isRecorded != (code == http.StatusOK) {
 			t.Errorf("%+v: %d %s", tt, code, answer)
+		}
+	}
+	for name, isVisible := range map[string]bool{own: true, "web:1": false, "meshswarm.alt/shop_eu/web.alt:1": false} {
+		code, answer := s.ci.do(t, "GET "+ownapi.PathKnownTag+"?image="+name, "")
+		if code != http.StatusOK || strings.Contains(answer, "Descriptor") != isVisible {
+			t.Errorf("a deployer asks about %s: %d %s, want an image: %t", name, code, answer, isVisible)
 		}
 	}
 	s.ci.want(t, "POST "+ownapi.PathRecordImage, http.StatusForbidden, "for admins")

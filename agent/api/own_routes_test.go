@@ -132,9 +132,10 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
 		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
 
-		"POST /images/plan {}":  func() { _, _ = c.PlanBuild(ctx, ownapi.Build{}) },
-		"POST /images/bases {}": func() { _ = c.ProvideBases(ctx, ownapi.Build{}) },
-		"POST /images/i/tag {}": func() { _, _ = c.TagBuild(ctx, "i", ownapi.Build{}) },
+		"POST /images/plan {}":      func() { _, _ = c.PlanBuild(ctx, ownapi.Build{}) },
+		"GET /images/known?image=i": func() { _, _ = c.KnownTag(ctx, "i") },
+		"POST /images/bases {}":     func() { _ = c.ProvideBases(ctx, ownapi.Build{}) },
+		"POST /images/i/tag {}":     func() { _, _ = c.TagBuild(ctx, "i", ownapi.Build{}) },
 
 		"GET /networks/n/resolve?name=db": func() { c.Resolve(ctx, "n", "db") },
 

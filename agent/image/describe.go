@@ -16,13 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
-// mediaTypeConfig is the media type in the descriptor of an image that is in no registry.
-const mediaTypeConfig = "application/vnd.docker.container.image.v1+json"
-
-const (
-	annotationTagged   = "meshswarm.tagged"
-	annotationUnpushed = "meshswarm.unpushed"
-)
+const annotationTagged = "meshswarm.tagged"
 
 // Describe answers Docker's distribution request when no registry does: it returns the digest by which all nodes get
 // the image that a name refers to. A tag refers to the image that got it last, on any manager. The digest is the
@@ -38,6 +32,10 @@ func (x *Exchange) Describe(ctx context.Context, name string) (registry.Distribu
 	}
 	if found.isOffSite {
 		d.Annotations[ownapi.AnnotationOffSite] = "true"
+	}
+	isRecorded := found.MadeOn != "" || found.isOffSite
+	if found.Local && !found.Fetched && !isRecorded {
+		d.Annotations[ownapi.AnnotationOfEngine] = "true"
 	}
 	return registry.DistributionInspect{
 		Descriptor: d,
@@ -136,14 +134,14 @@ func (i Image) descriptor(name string) ocispec.Descriptor {
 		d.Digest = digest.Digest(DigestOf(digests[0]))
 	}
 	if i.Local || len(digests) == 0 {
-		d.MediaType = mediaTypeConfig
+		d.MediaType = ownapi.MediaTypeLocal
 	}
 	d.Annotations = map[string]string{
 		ocispec.AnnotationCreated: i.Created.Format(time.RFC3339Nano),
 		annotationTagged:          i.Tagged.Format(time.RFC3339Nano),
 	}
 	if i.Unpushed {
-		d.Annotations[annotationUnpushed] = "true"
+		d.Annotations[ownapi.AnnotationUnpushed] = "true"
 	}
 	return d
 }
@@ -151,10 +149,10 @@ func (i Image) descriptor(name string) ocispec.Descriptor {
 // Described decodes the descriptor in an answer of Describe. It sets Local, Unpushed, Created and Tagged, and for a
 // local image ID.
 func Described(d ocispec.Descriptor) (i Image) {
-	if d.MediaType == mediaTypeConfig {
+	if d.MediaType == ownapi.MediaTypeLocal {
 		i.ID, i.Local = d.Digest.String(), true
 	}
-	i.Unpushed = d.Annotations[annotationUnpushed] != ""
+	i.Unpushed = d.Annotations[ownapi.AnnotationUnpushed] != ""
 	i.Created, _ = time.Parse(time.RFC3339Nano, d.Annotations[ocispec.AnnotationCreated])
 	i.Tagged, _ = time.Parse(time.RFC3339Nano, d.Annotations[annotationTagged])
 	return i

@@ -17,6 +17,20 @@ const (
 	ServiceContext = "service:"
 )
 
+// The values of pull_policy that matter to a deploy.
+const (
+	PullAlways = types.PullPolicyAlways
+	PullNever  = types.PullPolicyNever
+	PullBuild  = types.PullPolicyBuild
+)
+
+func pullPolicy(s *types.ServiceConfig) string {
+	if slices.Contains([]string{PullAlways, PullNever, PullBuild}, s.PullPolicy) {
+		return s.PullPolicy
+	}
+	return ""
+}
+
 // Build says how an engine builds a service's image.
 type Build struct {
 	// Tag is the name of the image: the one in the file, or a generated one if Alone is set.
@@ -65,7 +79,7 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 		ExtraHosts: b.ExtraHosts.AsList(":"),
 		Args:       b.Args.Resolve(l.lookup),
 		Labels:     b.Labels,
-		NoCache:    b.NoCache,
+		NoCache:    b.NoCache || len(b.NoCacheFilter) > 0, // the engines cannot leave out only some stages' cache
 		Pull:       b.Pull,
 		ShmSize:    int64(b.ShmSize),
 		Ulimits:    ulimits(b.Ulimits),
@@ -108,7 +122,6 @@ func noteIgnoredBuildKeys(l *load, service string, b *types.BuildConfig) {
 		}
 	}
 	note("isolation", b.Isolation != "" && b.Isolation != "default", "it is for Windows containers")
-	note("no_cache_filter", len(b.NoCacheFilter) > 0, "use no_cache to build all stages again")
 	note("provenance", b.Provenance != "" && b.Provenance != "false", "images are built without attestations")
 	note("sbom", b.SBOM != "" && b.SBOM != "false", "images are built without attestations")
 }

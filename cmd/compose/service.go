@@ -60,6 +60,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	d := cmp.Or(s.Deploy, &types.DeployConfig{})
 	out := Service{Key: name, Build: l.build(name, s), At: strings.TrimSuffix(l.sources.position(at()...), ": "),
 		Aliases: l.aliases(name, s), Corrections: l.corrections(s)}
+	out.PullPolicy = pullPolicy(s)
 	if out.Build != nil {
 		out.BuildAt = l.sources.position(at("build")...)
 	}

@@ -44,6 +44,8 @@ type Service struct {
 	After []Dependency
 	// Build says how to build the image, nil if the file has no build section.
 	Build *Build
+	// PullPolicy is PullAlways, PullNever, PullBuild, or empty.
+	PullPolicy string
 	// At is the file and line of the service.
 	At string
 	// BuildAt is the position of its key build, as "compose.yaml:12: ". It is empty if Build is nil.

@@ -105,6 +105,13 @@ func TestAnyManager(t *testing.T) {
 		if n := requests.Load(); n > 0 {
 			t.Errorf("the registry got %d requests for an image that was never pushed", n)
 		}
+
+		put(t, s.dir, "index.html", "three")
+		s.deploy(l.Socket(1), "", "three")
+		if out := s.deploy(l.Socket(1), "", "three"); strings.Contains(out, "Building image") {
+			t.Errorf("an unchanged deploy depends on the build cache:\n%s", out)
+		}
+		l.On(t, 2, "image", "tag", image, "shop:keep")
 	})
 
 	t.Run("a deployer's builds stay with their cache", func(t *testing.T) {

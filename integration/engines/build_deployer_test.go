@@ -96,7 +96,7 @@ func testDeployers(t *testing.T, n buildNode) {
 	n.must(t, files, "KEY=shop m -H $SHOP deploy --build --wait shop")
 	keys("shop")
 	web := tasks("shop_web")
-	for _, again := range []string{"-H $SHOP deploy --build", "-H $SHOP deploy", "-H $ADMIN deploy"} {
+	for _, again := range []string{"-H $SHOP deploy --build", "-H $SHOP deploy", "-H $ADMIN deploy --no-build"} {
 		out := n.must(t, files, "m "+again+" --wait shop")
 		if tasks("shop_web") != web || tasks("shop_plain") != plain {
 			t.Fatalf("%s has replaced tasks:\n%s", again, out)
@@ -107,7 +107,8 @@ func testDeployers(t *testing.T, n buildNode) {
 	keys("admin")
 
 	n.warns(t, files, "m -H $EU deploy --build --dry-run shop_eu", "as an image", "Nothing was changed")
-	n.warns(t, files, "m -H $EU deploy --wait shop_eu; m -H $EU service exec shop_eu_web busybox cat /keys",
+	n.warns(t, files,
+		"KEY=$TOKEN m -H $EU deploy --wait shop_eu; m -H $EU service exec shop_eu_web busybox cat /keys",
 		"Sending ./large", "sesame")
 	for _, image := range []string{
 		"registry.invalid/tools:1", admins, "registry.invalid/base:1@" + admins,

@@ -102,7 +102,7 @@ func TestBuildAsAccount(t *testing.T) {
 
 func testBuildExample(t *testing.T, n buildNode) {
 	deploy := func() (versionAndTasks string) {
-		n.must(t, nil, `m deploy --build --wait --compose-file "$EXAMPLE" hello`)
+		n.must(t, nil, `m deploy --compose-file "$EXAMPLE" hello`)
 		lab.Eventually(t, time.Minute, "the page", func() error {
 			page, err := lab.Fetch("http://"+lab.Addr(1)+":8080", 10*time.Second)
 			if err == nil && !strings.Contains(page, "Hello from an image") {
@@ -169,7 +169,7 @@ func testSameImage(t *testing.T, n buildNode) {
 	files := map[string]string{"Dockerfile": "FROM scratch\nCOPY Dockerfile /same", "compose.yaml": `services:
   web: {image: "$R/same:1", build: ., scale: 0}
   worker: {image: "$R/same:1", scale: 0}`}
-	out := n.must(t, files, "m build -q -t $R/same:1 .; m deploy same; m deploy --build same; m stack rm same")
+	out := n.must(t, files, "m build -q -t $R/same:1 .; m deploy --no-build same; m deploy same; m stack rm same")
 	if strings.Contains(out, "Updating service") {
 		t.Errorf("the image is the same:\n%s", out)
 	}
@@ -198,8 +198,8 @@ func testPushAndPrivateBase(t *testing.T, n buildNode) {
 	const update = "m service update -d --with-registry-auth --image $R/base:2 "
 	for _, status := range []int64{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusForbidden} {
 		r.trouble.Store(status)
-		n.warns(t, files, deploy, "keeps its image", "come back tomorrow")
-		n.warns(t, files, update+"private_b", "keeps its image", "may be an old one")
+		n.refuses(t, files, deploy, "come back tomorrow")
+		n.refuses(t, files, update+"private_b", "may be an old one")
 		n.refuses(t, files, update+"private_a", "may be an old one")
 	}
 	n.must(t, files, "m deploy --detach --resolve-image changed private; m stack rm private")

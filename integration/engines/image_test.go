@@ -78,7 +78,7 @@ func TestImageCopies(t *testing.T) {
 		t.Errorf("node2 runs %s, not %s, which was built", got, built)
 	}
 
-	if out, err := l.Run("-H", l.Socket(1), "service", "create", "--name", "none",
+	if out, err := l.Run("-H", l.Socket(1), "service", "create", "--name", "none", "--no-resolve-image",
 		"no.such.example/thing:1"); err == nil ||
 		!strings.Contains(out, "no manager has it: build or load it on a manager, or push it to a registry") {
 		t.Errorf("an image that no node has: %v\n%s", err, out)

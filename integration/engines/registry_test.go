@@ -99,7 +99,7 @@ func deployWithLogin(t *testing.T, l *lab.Lab, first *engine) (check func()) {
 		const inspect = "m service inspect private_app"
 		before := n.must(t, nil, inspect)
 		r.trouble.Store(http.StatusTooManyRequests)
-		n.warns(t, files, deploy+"private", "keeps its image", "come back tomorrow")
+		n.refuses(t, files, deploy+"private", "come back tomorrow")
 		r.trouble.Store(0)
 		warns := func(want bool) {
 			lab.Eventually(t, time.Minute, fmt.Sprint("a warning about the login: ", want), func() error {
@@ -114,14 +114,11 @@ func deployWithLogin(t *testing.T, l *lab.Lab, first *engine) (check func()) {
 		// Managers try a login when it is new, and then rarely. So this one expires before it is sent.
 		login("job2")
 		r.password.Store("job3")
-		n.warns(t, files, deploy+"private", "keeps its image", "refuses the login")
+		n.must(t, files, deploy+"--resolve-image changed private")
 		warns(true)
-		n.warns(t, files, "m deploy --detach private", "keeps its image", "refuses the login")
+		n.refuses(t, files, "m deploy --detach private", "refuses the login")
 		login("job3")
-		if out := n.must(t, files, "m deploy --detach private"); strings.Contains(out, "was not checked") {
-			t.Errorf("the tag is not looked up with the user's login:\n%s", out)
-		}
-		n.must(t, files, deploy+"private")
+		n.must(t, files, "m deploy --detach private") // the service gets the login that works
 		warns(false)
 		if after := n.must(t, nil, inspect); after != before {
 			t.Errorf("the service has changed from\n%s\nto\n%s", before, after)

@@ -52,6 +52,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "deploy-progress", goldentest.JSON[DeployProgress]())
 	goldentest.Check(t, "one-off-spec", goldentest.JSON[OneOffSpec]())
 	goldentest.Check(t, "build", goldentest.JSON[Build]())
+	goldentest.Check(t, "known-tag", goldentest.JSON[KnownTag]())
 	goldentest.Check(t, "build-plan", goldentest.JSON[BuildPlan]())
 	goldentest.Check(t, "tagged-build", goldentest.JSON[TaggedBuild]())
 	goldentest.Check(t, "image-event", goldentest.JSON[ImageEvent]())

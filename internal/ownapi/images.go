@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/docker/docker/api/types/registry"
+
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -17,6 +19,9 @@ const (
 	PathRecordImage = "/meshswarm/images/record"
 )
 
+// PathKnownTag returns the KnownTag for ParamImage.
+const PathKnownTag = "/meshswarm/images/known"
+
 // BuildOfDeploy is the build ID with which a deploy marks its builds.
 const BuildOfDeploy = "meshswarm-deploy"
 
@@ -27,6 +32,16 @@ const AnnotationLost = "meshswarm.lost"
 // AnnotationOffSite is in the descriptor of an image that only the swarm's off-site backups have. Tasks get it from
 // there. A deploy that can build it does so, which also helps if the store's objects are damaged.
 const AnnotationOffSite = "meshswarm.off-site"
+
+// AnnotationUnpushed is in the descriptor of an image that the swarm has built, and that no registry is known to have.
+const AnnotationUnpushed = "meshswarm.unpushed"
+
+// AnnotationOfEngine is in the descriptor of an image that was made on a manager's own engine, as by `docker compose
+// build`.
+const AnnotationOfEngine = "meshswarm.of-engine"
+
+// MediaTypeLocal is the media type in the descriptor of an image that is in no registry.
+const MediaTypeLocal = "application/vnd.docker.container.image.v1+json"
 
 // BuiltInSwarm is the value of AnnotationUnchecked if no registry was asked, because the swarm has built the image.
 const BuiltInSwarm = "it was built in this swarm"
@@ -47,7 +62,7 @@ type Build struct {
 
 // BuildPlan says where a deploy should run a build, if at all.
 type BuildPlan struct {
-	// Same is the ID of the image that another manager has built from the same inputs, if the swarm still has it.
+	// Same is the ID of the image that a manager has built from the same inputs, if the swarm still has it.
 	Same string `json:"Same,omitempty"`
 	// NodeID is the other manager that has last built for the stack, and so has its cache, if it is up.
 	NodeID string `json:"NodeID,omitempty"`
@@ -67,6 +82,19 @@ type ImageEvent struct {
 	Image state.Image `json:"Image"`
 	// Untagged are the tags that no longer mean one of the swarm's images.
 	Untagged []string `json:"Untagged,omitempty"`
+}
+
+// KnownTag is what the managers know about the name of an image, without asking a registry.
+type KnownTag struct {
+	// Image is the managers' image of that name, if they have one.
+	Image *registry.DistributionInspect `json:"Image,omitempty"`
+	// WithLogin names the services that have a stored login for its repository.
+	WithLogin []string `json:"WithLogin,omitempty"`
+}
+
+// KnownTag asks a manager about the name of an image.
+func (c Client) KnownTag(ctx context.Context, name string) (KnownTag, error) {
+	return call[KnownTag](ctx, c, http.MethodGet, Path(PathKnownTag, "", ParamImage, name), nil)
 }
 
 // PlanBuild asks whether a deploy has to run a build, and where.

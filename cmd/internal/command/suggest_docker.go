@@ -81,7 +81,7 @@ var CommandHints = map[string]string{
 	"buildx build":  "`meshswarm build`",
 
 	"compose":         deployHint,
-	"compose build":   "`meshswarm deploy --build STACK`",
+	"compose build":   "`meshswarm deploy STACK`",
 	"compose config":  "`meshswarm stack config`",
 	"compose cp":      "`meshswarm cp STACK_SERVICE:PATH PATH`",
 	"compose down":    "`meshswarm stack rm STACK`",

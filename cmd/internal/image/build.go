@@ -68,8 +68,8 @@ func checkBuild(b *compose.Build, engine system.Info) (problems []error) {
 			problems = append(problems, fmt.Errorf(format, args...))
 		}
 	}
-	refuse(len(b.Missing) > 0, "not supported: %s; remove that, or build the image with docker and deploy without "+
-		"--build", strings.Join(b.Missing, ", "))
+	refuse(len(b.Missing) > 0, "not supported: %s; remove that, or build the image with docker and deploy with "+
+		"--no-build", strings.Join(b.Missing, ", "))
 	refuse(len(b.Problems) > 0, "%s", strings.Join(b.Problems, "; "))
 	for _, tag := range buildTags(b) {
 		named, err := reference.ParseNormalizedNamed(tag)

@@ -3,13 +3,17 @@ package image
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -121,6 +125,31 @@ func (b *Build) sources() sources {
 	return readSources(b.context.text, b.spec)
 }
 
+// HasContext reports whether this machine has the files of a build. It has not if the Compose file was copied without
+// them. A directory with another Dockerfile counts, so that a misspelled name is reported by NewBuild.
+func HasContext(b *compose.Build) bool {
+	if isRemote(b.Context) {
+		return true
+	}
+	entries, err := os.ReadDir(b.Context)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+
+	file := b.Dockerfile
+	if !filepath.IsAbs(file) {
+		file = filepath.Join(b.Context, cmp.Or(file, "Dockerfile"))
+	}
+	if b.Inline != "" || exists(file) {
+		return true
+	}
+
+	beside, _ := os.ReadDir(filepath.Dir(file)) // it may be missing, too
+	return slices.ContainsFunc(append(entries, beside...), func(e fs.DirEntry) bool {
+		return strings.Contains(strings.ToLower(e.Name()), "dockerfile")
+	})
+}
+
 // Describe returns the build as the build of a stack's deploy. It reads all files of the context.
 func (b *Build) Describe(stack string) (ownapi.Build, error) {
 	from := b.sources()
@@ -182,6 +211,15 @@ func (b *Build) provideBases(ctx context.Context, node *client.Client) error {
 		request.Stack = stackimage.StackOf(tags[0])
 	}
 	return provide(ctx, node, request)
+}
+
+// provideTag has the node get the image that a tag means in the swarm. name may also be an ID, or have a digest.
+func provideTag(ctx context.Context, node *client.Client, name string) error {
+	parsed, err := reference.ParseAnyReference(name)
+	if _, isExact := parsed.(reference.Digested); err != nil || isExact {
+		return nil
+	}
+	return provide(ctx, node, ownapi.Build{Stack: stackimage.StackOf(name), Bases: []string{name}})
 }
 
 // provide is ownapi.Client.ProvideBases for any node.

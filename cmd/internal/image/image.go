@@ -1,5 +1,5 @@
 // Package image has the commands for images and for logins to registries, and the client's side of builds, which
-// `deploy --build` uses too: build.go checks and sends a build, build_context.go lists and packs its files,
+// `deploy` uses too: build.go checks and sends a build, build_context.go lists and packs its files,
 // build_git.go clones contexts from Git, build_session.go gives Docker its secrets and logins, and build_progress.go
 // prints the answer.
 package image
@@ -284,6 +284,9 @@ func tagCommand(p *command.Program) *cli.Command {
 		Name: "tag", Usage: "Give an image another name", ArgsUsage: "IMAGE[:TAG] NAME[:TAG]",
 		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 2); err != nil {
+				return err
+			}
+			if err := provideTag(c.Context, node, c.Args().First()); err != nil {
 				return err
 			}
 			return node.ImageTag(c.Context, c.Args().First(), c.Args().Get(1))

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
@@ -14,15 +13,13 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/health"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // pinImage adds the digest and the platforms of its image to a service's spec. Docker's client does that, too, but it
-// drops the reason of a failure, and always continues. has is the service's current task spec, or nil if the service is
-// new.
+// drops the reason of a failure, and always continues. current is the service's task spec, or nil if the service is
+// new. auth has the login to store, or "", and gets the user's if the stored one has expired.
 func pinImage(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec,
-	has *swarm.TaskSpec, auth string) error {
+	current *swarm.TaskSpec, auth *string) error {
 	t := &spec.TaskTemplate
 	named, err := reference.ParseNormalizedNamed(imageOf(*t))
 	if err != nil {
@@ -31,34 +28,38 @@ func pinImage(ctx context.Context, p *command.Program, node *client.Client, spec
 	named = reference.TagNameOnly(named)
 	name := reference.FamiliarString(named)
 	if _, pinned := named.(reference.Digested); pinned {
-		found, err := node.DistributionInspect(ctx, name, auth)
-		if err != nil {
-			noteInaccessible(p, name, err)
-		}
+		found, _ := node.DistributionInspect(ctx, name, *auth) // without platforms, the tasks report what is wrong
 		setPlatforms(t, found)
 		return ctx.Err()
 	}
-	tag := LookUpTag(ctx, p, node, name, auth)
-	user := TagUser{Name: spec.Name, Has: has, Unchanged: has != nil && hasTag(*has, name)}
-	keepsDigest := has != nil && IsPinnedTo(*has, name)
-	if tag.Err != nil && !errdefs.IsConflict(tag.Err) && !keepsDigest {
-		noteInaccessible(p, name, tag.Err)
-		return ctx.Err()
+
+	user := TagUser{Name: spec.Name, Has: current, WithoutCheck: "add --no-resolve-image"}
+	if current != nil {
+		user.Unchanged = hasTag(*current, name)
+		user.WantsNewest = IsPinnedTo(*current, name) // nothing else is a reason to name the same tag again
 	}
-	other, err := tag.Substitute(ctx, p, node, user)
-	if other != nil {
-		TakeImage(t, other)
-	} else if tag.Err == nil {
-		printNote(p, UncheckedNote(name, tag.Found))
+	if user.WantsNewest {
+		user.WithoutCheck = "leave out --image"
+	}
+	tag := LookUpTag(ctx, p, node, name, *auth)
+	choice, err := tag.Choose(ctx, p, node, user)
+	if err != nil {
+		return err
+	}
+
+	*auth = cmp.Or(choice.Login, *auth)
+	switch {
+	case choice.Instead != nil:
+		TakeImage(t, choice.Instead)
+	case tag.Err != nil:
+		fmt.Fprintf(p.Err, "image %s could not be accessed on a registry to record its digest, so nodes may run "+
+			"different versions of it: %v\n", name, tag.Err)
+	default:
+		printNote(p, tag.UncheckedNote())
 		t.ContainerSpec.Image = name + "@" + tag.Found.Descriptor.Digest.String()
 		setPlatforms(t, tag.Found)
 	}
-	return cmp.Or(ctx.Err(), err)
-}
-
-func noteInaccessible(p *command.Program, name string, err error) {
-	fmt.Fprintf(p.Err, "image %s could not be accessed on a registry to record its digest, so nodes may run "+
-		"different versions of it: %v\n", name, err)
+	return ctx.Err()
 }
 
 func setPlatforms(t *swarm.TaskSpec, found registry.DistributionInspect) {
@@ -68,18 +69,13 @@ func setPlatforms(t *swarm.TaskSpec, found registry.DistributionInspect) {
 	}
 }
 
-// UncheckedNote returns a note if a tag was resolved to a manager's own image, because no registry has confirmed it.
+// UncheckedNote returns a note if a tag was resolved to a manager's pulled image, because no registry has confirmed it.
 // Otherwise it returns "".
-func UncheckedNote(name string, found registry.DistributionInspect) string {
-	why := found.Descriptor.Annotations[ownapi.AnnotationUnchecked]
-	if why == "" {
+func (t *Tag) UncheckedNote() string {
+	if t.inSwarm || t.IsConfirmed() || !t.IsPulled() {
 		return ""
 	}
-	if why == ownapi.BuiltInSwarm {
-		return fmt.Sprintf("using the swarm's newest build of %s (%.12s)", name, found.Descriptor.Digest.Encoded())
-	}
-	return fmt.Sprintf("using a manager's image %s, as no registry has confirmed the tag: %s", name,
-		health.OneLine(shortCause(why)))
+	return fmt.Sprintf("using a manager's image %s, as no registry has confirmed the tag: %s", t.Name, t.Why())
 }
 
 // shortCause reduces the error of a request that did not reach its server to the last part, such as "no such host".

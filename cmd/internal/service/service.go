@@ -71,7 +71,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 		}
 	}
 	if !o.noResolveImage {
-		if err := pinImage(c.Context, p, node, &spec, nil, create.EncodedRegistryAuth); err != nil {
+		if err := pinImage(c.Context, p, node, &spec, nil, &create.EncodedRegistryAuth); err != nil {
 			return err
 		}
 	}
@@ -139,7 +139,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		}
 	}
 	if c.IsSet("image") && !o.noResolveImage {
-		if err := pinImage(c.Context, p, node, &service.Spec, &had, update.EncodedRegistryAuth); err != nil {
+		if err := pinImage(c.Context, p, node, &service.Spec, &had, &update.EncodedRegistryAuth); err != nil {
 			return err
 		}
 	}

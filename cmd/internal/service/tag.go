@@ -14,9 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
-	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
 // Tag is a manager's answer to the question which image a tag refers to.
@@ -25,15 +23,38 @@ type Tag struct {
 	Found registry.DistributionInspect
 	// Err is why nothing was found. It is a conflict if the registry may have a newer image than the nodes.
 	Err error
-	// needsLogin is set if only the user's login found the image, and the nodes have no other way to get it.
+
+	// auth is the argument of LookUpTag. inSwarm is set instead if no registry may be asked.
+	auth    string
+	inSwarm bool
+	// ownLogin is the user's login, if only that has found the image. needsLogin is set if the nodes then have no other
+	// way to get it.
+	ownLogin   string
 	needsLogin bool
 }
 
+func (t *Tag) has(annotation string) bool { return t.Found.Descriptor.Annotations[annotation] != "" }
+
+// IsConfirmed reports whether the image is the one that a registry has for the tag now.
+func (t *Tag) IsConfirmed() bool {
+	return t.Err == nil && !t.inSwarm && !t.has(ownapi.AnnotationUnchecked)
+}
+
+// IsUnpushed reports whether the swarm has built the image, and no registry is known to have it.
+func (t *Tag) IsUnpushed() bool { return t.has(ownapi.AnnotationUnpushed) }
+
+// IsBuild reports whether the image was built on a manager, instead of being loaded or pulled.
+func (t *Tag) IsBuild() bool { return t.IsUnpushed() || t.has(ownapi.AnnotationOfEngine) }
+
+// IsPulled reports whether the image has come from a registry.
+func (t *Tag) IsPulled() bool {
+	return t.Err == nil && t.Found.Descriptor.MediaType != ownapi.MediaTypeLocal
+}
+
 // LookUpTag asks a manager which image a tag refers to. auth is the login that the services will store, or "". Without
-// auth, the manager uses the logins that the swarm has stored. If those fail, the user's login is tried, but not
-// stored.
+// auth, the manager uses the logins that the swarm has stored. If those fail, the user's login is tried.
 func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, name, auth string) *Tag {
-	t := &Tag{Name: name}
+	t := &Tag{Name: name, auth: auth}
 	t.Found, t.Err = node.DistributionInspect(ctx, name, auth)
 	forDashboard := p.Manager != nil // the dashboard must not use the user's saved logins
 	if auth != "" || forDashboard || !errdefs.IsConflict(t.Err) {
@@ -49,31 +70,43 @@ func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, nam
 	}
 	// A manager answers for a digest if it has the image, or can pull it.
 	_, err = node.DistributionInspect(ctx, name+"@"+found.Descriptor.Digest.String(), "")
-	return &Tag{Name: name, Found: found, needsLogin: err != nil}
+	return &Tag{Name: name, Found: found, ownLogin: login, needsLogin: err != nil}
 }
 
-// TagUser is a service whose image is about to be set to a tag.
-type TagUser struct {
-	Name string
-	// Has is its current task spec, or nil if the service is new.
-	Has *swarm.TaskSpec
-	// Unchanged is set if the service was given the same tag before.
-	Unchanged bool
-}
-
-func (u TagUser) String() string {
-	if u.Name == "" {
-		return "the service"
+// LookUpInSwarm asks a manager which of the swarm's own images a name refers to.
+func LookUpInSwarm(ctx context.Context, node *client.Client, name string) *Tag {
+	known, err := ownapi.New(node).KnownTag(ctx, name)
+	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
+		known.Image, err = knownToLastRelease(ctx, node, name), nil
 	}
-	return "service " + u.Name
+	if known.Image != nil {
+		return SwarmsTag(name, *known.Image)
+	}
+
+	if err == nil {
+		err = errdefs.ErrNotFound.WithMessage("no manager has the image " + name)
+	}
+	return &Tag{Name: name, Err: err, inSwarm: true}
 }
 
-func (u TagUser) image() string { return imageOf(command.ValueOf(u.Has)) }
+// knownToLastRelease is KnownTag.Image for a manager without that route. It may ask a registry, whose answer counts only
+// if the manager has that image.
+func knownToLastRelease(ctx context.Context, node *client.Client, name string) *registry.DistributionInspect {
+	t := Tag{Name: name}
+	if t.Found, t.Err = node.DistributionInspect(ctx, name, ""); t.Err != nil {
+		return nil
+	}
+	if t.IsConfirmed() {
+		if _, err := node.ImageInspect(ctx, name+"@"+t.Found.Descriptor.Digest.String()); err != nil {
+			return nil
+		}
+	}
+	return &t.Found
+}
 
-// runs reports whether the service has an image already.
-func (u TagUser) runs(i registry.DistributionInspect) bool {
-	id := i.Descriptor.Digest.String()
-	return strings.HasSuffix(u.image(), "@"+id) || stackimage.IsUnique(u.image(), id)
+// SwarmsTag returns the answer for an image that a manager has described without a registry.
+func SwarmsTag(name string, found registry.DistributionInspect) *Tag {
+	return &Tag{Name: name, Found: found, inSwarm: true}
 }
 
 // IsLost reports whether a manager's answer is about a build that no node has which is up.
@@ -91,71 +124,6 @@ func CheckNotLost(tag string, i registry.DistributionInspect) error {
 }
 
 func imageOf(t swarm.TaskSpec) string { return command.ValueOf(t.ContainerSpec).Image }
-
-// Substitute decides what a service runs if the tag could not be resolved, or resolves to an image that the nodes
-// cannot pull, and warns the user. It returns the task spec whose image and platforms the service should use, or nil to
-// use the tag with whatever was found. It refuses to change an existing service to a tag under which the nodes may have
-// an old image.
-func (t *Tag) Substitute(ctx context.Context, p *command.Program, node *client.Client,
-	u TagUser) (*swarm.TaskSpec, error) {
-	if t.Err == nil && u.runs(t.Found) {
-		return t.substituteForLogin(p, u), nil
-	}
-	if t.Err == nil {
-		return t.substituteForLogin(p, u), CheckNotLost(t.Name, t.Found)
-	}
-	why := output.OneLine(strings.TrimPrefix(t.Err.Error(), "Error response from daemon: "))
-	if u.Unchanged {
-		const remedy = "If the tag has moved, try again later; if the login is refused, run `meshswarm login`, and " +
-			"add --with-registry-auth"
-		fmt.Fprintf(p.Err, "warning: %s keeps its image (%s), as the tag %s was not checked: %s\n%s\n", u,
-			shortDigest(u.image()), t.Name, why, remedy)
-		return u.Has, nil
-	}
-	if u.Has != nil && !IsOfficial(t.Name) {
-		return nil, fmt.Errorf("%w\nNothing was changed, as %s might get an old image. Try again later, or after "+
-			"`meshswarm login` if the login is refused; or name the image with its digest", t.Err, u)
-	}
-	other, err := lastPinned(ctx, node, t.Name)
-	if err != nil {
-		return nil, err
-	}
-	if other == nil {
-		fmt.Fprintf(p.Err, "warning: the tag %s was not checked, so %s runs the image that the nodes have or can "+
-			"pull under that name, which may be an old one: %s\n", t.Name, u, why)
-		return nil, nil
-	}
-	fmt.Fprintf(p.Err, "warning: %s gets the image of service %s (%s), as the tag %s was not checked: %s\n", u,
-		other.Spec.Name, shortDigest(imageOf(other.Spec.TaskTemplate)), t.Name, why)
-	return &other.Spec.TaskTemplate, nil
-}
-
-// substituteForLogin is Substitute for a tag that was resolved, possibly only with the user's own login.
-func (t *Tag) substituteForLogin(p *command.Program, u TagUser) *swarm.TaskSpec {
-	const remedy = "run the command again with --with-registry-auth"
-	pinned := t.Name + "@" + t.Found.Descriptor.Digest.String()
-	if !t.needsLogin || shortDigest(u.image()) == shortDigest(pinned) {
-		return nil
-	}
-	if u.Unchanged {
-		fmt.Fprintf(p.Err, "warning: %s keeps its image (%s), although %s is now %s, as the nodes cannot pull that "+
-			"without your login: %s\n", u, shortDigest(u.image()), t.Name, shortDigest(pinned), remedy)
-		return u.Has
-	}
-	fmt.Fprintf(p.Err, "warning: the nodes cannot pull %s for %s without your login: %s\n", t.Name, u, remedy)
-	return nil
-}
-
-// lastPinned returns the most recently updated service that is pinned to an image of a tag, or nil.
-func lastPinned(ctx context.Context, node *client.Client, tag string) (last *swarm.Service, _ error) {
-	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{})
-	for i, s := range services {
-		if IsPinnedTo(s.Spec.TaskTemplate, tag) && (last == nil || s.UpdatedAt.After(last.UpdatedAt)) {
-			last = &services[i]
-		}
-	}
-	return last, err
-}
 
 // IsPinnedTo reports whether a task's image is a tag with a digest.
 func IsPinnedTo(t swarm.TaskSpec, tag string) bool {

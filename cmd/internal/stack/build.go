@@ -19,23 +19,25 @@ import (
 
 // checkBuilds finds out which images the deploy builds, and notes that in o. It returns all problems of those builds,
 // each with its place in the files. It builds and changes nothing, and contacts no Git server.
-func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) (err error) {
+func checkBuilds(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+	if o.build && o.noBuild {
+		return errors.New("--build and --no-build contradict each other: leave out one")
+	}
+
 	o.deployer = image.DeployerScope(ctx, node) != nil
-	if !o.build {
-		o.unbuilt, err = findUnbuilt(ctx, node, stack, o)
-		if err != nil || len(o.unbuilt) == 0 {
-			return err
-		}
+	refused := chooseBuilds(ctx, p, node, stack, o)
+	if !slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return o.builds(&s) }) {
+		return refused
 	}
 	if o.Sealed {
-		return refuseBuilds(stack, o)
+		return errors.Join(refused, refuseBuilds(stack, o))
 	}
 	engine, err := node.Info(ctx)
 	if err != nil {
 		return err
 	}
 	services, err := buildOrder(stack, o)
-	problems := []error{err}
+	problems := []error{refused, err}
 	for _, s := range services {
 		_, err := newBuild(stack, s, o, engine)
 		if joined, ok := err.(interface{ Unwrap() []error }); ok {
@@ -44,6 +46,9 @@ func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack,
 			}
 		} else if err != nil {
 			problems = append(problems, buildError(s, err))
+		}
+		if err != nil && !o.build && o.byService[s.Key].deployed != "" {
+			problems = append(problems, fmt.Errorf("to deploy service %s without a new build, add --no-build", s.Key))
 		}
 	}
 	return errors.Join(problems...)
@@ -86,14 +91,17 @@ func buildError(s *compose.Service, err error) error {
 	return fmt.Errorf("%sservice %s: build %s: %w", s.BuildAt, s.Key, s.Build.Tag, err)
 }
 
-// buildImages builds the images that checkBuilds has chosen: with --build all, and otherwise the missing ones.
+// buildImages builds the images that checkBuilds has chosen. A dry run lists them, and names the others.
 func buildImages(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
 	var kept []string
 	var needed bool
 	for i := range stack.Services {
 		s := &stack.Services[i]
 		switch {
-		case s.Build == nil, o.leavesOut(s):
+		case o.byService[s.Key] == nil:
+		case o.sourceOf(s) == fromSwarm && !o.noBuild && !o.Sealed && !image.HasContext(s.Build):
+			fmt.Fprintf(p.Out, "Image %s is not built, as %s has no Dockerfile: using its newest build\n", s.Build.Tag,
+				s.Build.Context)
 		case !o.builds(s):
 			kept = append(kept, s.Key)
 		case o.DryRun:
@@ -103,7 +111,7 @@ func buildImages(ctx context.Context, p *command.Program, node *client.Client, s
 			needed = true
 		}
 	}
-	if len(kept) > 0 {
+	if len(kept) > 0 && o.DryRun && !o.noBuild {
 		fmt.Fprintf(p.Err, "note: %s an image to build, and it is used as it is: --build builds it first\n",
 			servicesHave(kept))
 	}
@@ -131,25 +139,6 @@ func shareBuilds(stack *compose.Stack, o *Options) {
 			task.Placement.Platforms = built.Placement.Platforms
 		}
 	}
-}
-
-// builderOf returns the service that builds the image of s, which may be s itself, or nil. If several build it, it
-// returns the last, because that build ends up with the name.
-func builderOf(stack *compose.Stack, s *compose.Service) *compose.Service {
-	if s.Build != nil {
-		return s
-	}
-	image := fullName(s.Spec.Labels[compose.LabelImage])
-	namesImage := func(tag string) bool { return fullName(tag) == image }
-	for i, o := range slices.Backward(stack.Services) {
-		if o.Build == nil {
-			continue
-		}
-		if namesImage(o.Build.Tag) || slices.ContainsFunc(o.Build.Tags, namesImage) {
-			return &stack.Services[i]
-		}
-	}
-	return nil
 }
 
 // fullName returns an image's name with its registry and tag, so that two spellings are equal.

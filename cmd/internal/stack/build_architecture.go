@@ -24,11 +24,13 @@ func noteArchitecture(ctx context.Context, p *command.Program, node *client.Clie
 	}
 	var built []string
 	for i := range stack.Services {
-		if s := &stack.Services[i]; o.builds(builderOf(stack, s)) {
+		if s := &stack.Services[i]; !o.leavesOut(s) && o.sourceOf(s) == fromBuild {
 			built = append(built, s.Key)
 		}
 	}
-	fmt.Fprint(p.Err, architectureNote(built, builder, nodes))
+	if note := architectureNote(built, builder, nodes); note != "" {
+		o.note(p, "%s", note)
+	}
 }
 
 // architectureNote returns the note for services whose images are for one architecture, or "" if all nodes that take
@@ -46,8 +48,8 @@ func architectureNote(services []string, architecture string, nodes []swarm.Node
 		return ""
 	}
 	slices.Sort(others)
-	return fmt.Sprintf("note: %s an image that was built for %s only, which keeps tasks and copies of their volumes "+
-		"off %s: to use all nodes, push a multi-platform image to a registry\n", servicesHave(services), architecture,
+	return fmt.Sprintf("%s an image that was built for %s only, which keeps tasks and copies of their volumes "+
+		"off %s: to use all nodes, push a multi-platform image to a registry", servicesHave(services), architecture,
 		enumerate(others))
 }
 

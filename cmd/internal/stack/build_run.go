@@ -77,8 +77,8 @@ func (b stackBuild) isLike(other *compose.Build) bool {
 	return reflect.DeepEqual(&o, b.spec)
 }
 
-// build builds a service's image, unless another manager has built it from the same files. Without that manager's
-// cache, the result would be a new image, which replaces the tasks.
+// build builds a service's image, unless a manager has built it from the same files. Without the cache of that build,
+// the result would be a new image, which replaces the tasks.
 func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuild, error) {
 	done := stackBuild{spec: s.Build}
 	build, err := newBuild(b.stack, s, b.o, b.engine)
@@ -134,6 +134,7 @@ func (b *stackBuilder) use(ctx context.Context, s *compose.Service, build stackB
 	if err != nil {
 		return err
 	}
+	b.o.byService[s.Key].built = tagged.Name
 	task, p := &s.Spec.TaskTemplate, tagged.Platform
 	task.ContainerSpec.Image = tagged.Name
 	task.Placement.Platforms = service.Platforms([]ocispec.Platform{{OS: p.OS, Architecture: p.Architecture}})

@@ -11,7 +11,17 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
+
+// buildingAll returns the options of a deploy that builds all images of a stack.
+func buildingAll(stack *compose.Stack) *Options {
+	var o Options
+	for _, s := range neededBuilders(stack, &o) {
+		o.addBuildable(s, fromBuild, "")
+	}
+	return &o
+}
 
 func TestBuildOrder(t *testing.T) {
 	for bases, want := range map[[3]string]string{
@@ -25,7 +35,7 @@ func TestBuildOrder(t *testing.T) {
 				Key: key, Build: &compose.Build{Tag: key + ":1", Contexts: map[string]string{"base": bases[i]}},
 			})
 		}
-		order, err := buildOrder(&stack, &Options{build: true})
+		order, err := buildOrder(&stack, buildingAll(&stack))
 		got := fmt.Sprintln(err)
 		for _, s := range order {
 			got += s.Key + " " + resolveContexts(&stack, s).Contexts["base"] + ", "
@@ -50,9 +60,10 @@ func TestShareBuilds(t *testing.T) {
 		"shop:1": false, "other": false, "shop@sha256:" + strings.Repeat("a", 64): false,
 	} {
 		web := service("shop", "shop:latest-3fa9", &compose.Build{Tag: "shop", Tags: []string{"shop:stable"}})
+		web.Key = "web"
 		web.Spec.TaskTemplate.Placement.Platforms = []swarm.Platform{{Architecture: "arm64"}}
 		stack := compose.Stack{Services: []compose.Service{service(named, named, nil), web}}
-		shareBuilds(&stack, &Options{build: true})
+		shareBuilds(&stack, buildingAll(&stack))
 		task := stack.Services[0].Spec.TaskTemplate
 		if (task.ContainerSpec.Image == "shop:latest-3fa9") != gets || (len(task.Placement.Platforms) == 1) != gets {
 			t.Errorf("%s becomes %s for %v", named, task.ContainerSpec.Image, task.Placement.Platforms)
@@ -107,7 +118,7 @@ func TestDashboardBuildsNothing(t *testing.T) {
 	}
 	defer node.Close()
 	stack := loadServices(t, "alone: {build: .}, named: {build: ., image: i}")
-	err = checkBuilds(t.Context(), node, stack, &Options{Sealed: true})
+	err = checkBuilds(t.Context(), &command.Program{Manager: node}, node, stack, &Options{Sealed: true})
 	if got := fmt.Sprint(err); !strings.Contains(got, "service alone has a build") || strings.Contains(got, "named") {
 		t.Errorf("got %v", err)
 	}

@@ -35,9 +35,10 @@ Elsewhere it returns when all services have their specs, unless --wait or --deta
 		Flags: append(slices.Concat(o.sourceFlags(), o.fileFlags()),
 			flags.Bool(&o.adopt, "adopt-defaults",
 				"Give a stack from an earlier version today's defaults; with --dry-run, list them"),
-			flags.Bool(&o.build, "build", "First build the images of services with a build section"),
+			flags.Bool(&o.build, "build", "Also build the images that a registry has, or that were loaded"),
 			flags.Bool(&detach, "detach,d", "If given, do not wait for hooks, dependencies or tasks"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
+			flags.Bool(&o.noBuild, "no-build", "Build nothing, and use the newest builds"),
 			flags.Bool(&o.Prune, "prune", "Delete the services, secrets and configs that are no longer in the files"),
 			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
 			flags.Bool(&o.renewUnnamed, "renew-anon-volumes,V",
@@ -103,7 +104,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 			return err
 		}
 	}
-	obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o))
+	obstacles = errors.Join(obstacles, checkBuilds(ctx, p, node, stack, o))
 	obstacles = errors.Join(obstacles, o.checkFiles())
 	if err := omitSharedAliases(ctx, p, node, o); err != nil {
 		return errors.Join(obstacles, err)

@@ -3,7 +3,7 @@
 // (internal/deploy), and the command only watches.
 //
 //	the commands        deploy.go, remove.go, rollback.go, history_list.go; stack.go has the others
-//	loading             project.go loads the Compose project; build.go and build_missing.go build its images
+//	loading             project.go loads the Compose project; build_choice.go decides which images build.go builds
 //	the plan            state.go and history.go read the swarm; plan.go, contents.go, networks.go and services.go
 //	                    compare the files with it
 //	parts of the plan   images.go, sites.go, volumes.go, shared_volumes.go, unnamed_volumes.go;

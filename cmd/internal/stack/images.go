@@ -12,18 +12,16 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
-// chooseImage pins a service's image to the digest that the registry has now. If the registry gives no answer, or
-// --resolve-image says not to ask it, a service whose tag is unchanged keeps the digest that it has.
+// chooseImage gives a service the image that was built for it, or pins its tag to the image that it means now. If
+// --resolve-image says not to ask, a service whose tag is unchanged keeps the image that it has.
 func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have *swarm.ServiceSpec) error {
 	task := &s.Spec.TaskTemplate
 	image := s.Spec.Labels[compose.LabelImage]
-	user := service.TagUser{Name: s.Spec.Name}
+	user := service.TagUser{Name: s.Spec.Name, WantsNewest: s.PullPolicy == compose.PullAlways}
 	if have != nil && have.TaskTemplate.ContainerSpec != nil {
 		user.Has = &have.TaskTemplate
 		user.Unchanged = have.Labels[compose.LabelImage] == image
@@ -31,6 +29,7 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	if task.ContainerSpec.Image != image {
 		return plan.keepSameBuild(ctx, task, user)
 	}
+
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
 		return nil // an ID
@@ -42,16 +41,11 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	if err := plan.checkPinned(ctx, s, "image", image); err != nil {
 		return err
 	}
-	builder := builderOf(plan.stack, s)
-	built := plan.o.builds(builder) // only in a dry run, which builds nothing
-	keepsBuild := builder != nil && builder.Build.Alone && user.Unchanged
-	isChosen := pinned || built || keepsBuild
+
+	built := plan.o.sourceOf(s) == fromBuild // only in a dry run, which builds nothing
 	resolves := plan.o.Resolve == ResolveAlways || (plan.o.Resolve == resolveChanged && !user.Unchanged)
-	if resolves && !isChosen {
-		return plan.pinImage(ctx, task, image, user)
-	}
-	if keepsBuild && !built {
-		plan.warnOfNewerBuild(ctx, user, builder.Build.Tag)
+	if resolves && !pinned && !built {
+		return plan.pinImage(ctx, s, user)
 	}
 	if user.Unchanged {
 		service.TakeImage(task, user.Has)
@@ -95,11 +89,18 @@ func (plan *stackPlan) keepSameBuild(ctx context.Context, task *swarm.TaskSpec, 
 	return nil
 }
 
-// pinImage adds the digest to a task's tag. image is that tag as the files spell it.
-func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image string, user service.TagUser) error {
-	tag, err := plan.askRegistry(ctx, image)
+// pinImage adds the digest to a service's tag.
+func (plan *stackPlan) pinImage(ctx context.Context, s *compose.Service, user service.TagUser) error {
+	task := &s.Spec.TaskTemplate
+	image := s.Spec.Labels[compose.LabelImage]
+	tag, err := plan.lookUp(ctx, image, plan.o.sourceOf(s))
 	if err != nil {
 		return err
+	}
+
+	user.WithoutCheck = "add --resolve-image never"
+	if user.Unchanged {
+		user.WithoutCheck = "add --resolve-image changed"
 	}
 	// `service update` may have given the service the tag before the files did.
 	if user.Has != nil && service.IsPinnedTo(*user.Has, image) {
@@ -108,119 +109,73 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 	if isChosen, err := plan.chooseWithoutRegistry(ctx, task, tag, user); isChosen || err != nil {
 		return err
 	}
-	plan.noteAnswer(tag)
-	if tag.Err != nil && !errdefs.IsConflict(tag.Err) {
-		if user.Unchanged {
+
+	choice, err := tag.Choose(ctx, plan.p, plan.node, user)
+	if err != nil {
+		return fmt.Errorf("%s%w", at(s), err)
+	}
+	if choice.Login != "" {
+		plan.renewed[user.Name] = choice.Login
+	}
+	if choice.Instead != nil {
+		service.TakeImage(task, choice.Instead)
+		return nil
+	}
+
+	if plan.o.DryRun {
+		plan.noteUnconfirmed(tag)
+	}
+	if tag.Err != nil {
+		return nil
+	}
+	return plan.pinToFound(ctx, task, tag, user)
+}
+
+// pinToFound gives a task the image that its tag was resolved to.
+func (plan *stackPlan) pinToFound(
+	ctx context.Context, task *swarm.TaskSpec, tag *service.Tag, user service.TagUser,
+) error {
+	digest := tag.Found.Descriptor.Digest
+	if err := digest.Validate(); err != nil {
+		return fmt.Errorf("service %s: image %s: %w", user.Name, tag.Name, err)
+	}
+	task.ContainerSpec.Image += "@" + digest.String()
+
+	if user.Unchanged {
+		runs := user.Has.ContainerSpec.Image
+		// The same image under another name would replace the tasks.
+		isSameBuild := isBuildOf(runs, tag.Name) && isImage(ctx, plan.node, runs, digest.String())
+		// Only the registry knows all platforms of the image that runs, and at its limit it may not tell them.
+		hasPlatforms := len(tag.Found.Platforms) > 0 && tag.IsConfirmed()
+		if isSameBuild || (!hasPlatforms && task.ContainerSpec.Image == runs) {
 			service.TakeImage(task, user.Has)
+			return nil
 		}
-		plan.noteUnanswered(user.Name, image, task.ContainerSpec.Image)
-		return nil
 	}
-	other, err := tag.Substitute(ctx, plan.p, plan.node, user)
-	if other != nil {
-		service.TakeImage(task, other)
-	}
-	if other != nil || tag.Err != nil {
-		return err
-	}
-	found := tag.Found
-	if err := found.Descriptor.Digest.Validate(); err != nil {
-		return fmt.Errorf("service %s: image %s: %w", user.Name, image, err)
-	}
-	asBuilt, err := stackimage.Unique(image, found.Descriptor.Digest.String())
-	if err == nil && user.Unchanged && asBuilt == user.Has.ContainerSpec.Image {
-		service.TakeImage(task, user.Has) // the same image under another name would replace the tasks
-		return nil
-	}
-	task.ContainerSpec.Image += "@" + found.Descriptor.Digest.String()
-	// Only the registry knows all platforms of the image that runs, and at its limit it may not tell them.
-	complete := len(found.Platforms) > 0 && found.Descriptor.Annotations[ownapi.AnnotationUnchecked] == ""
-	if !complete && user.Unchanged && task.ContainerSpec.Image == user.Has.ContainerSpec.Image {
-		service.TakeImage(task, user.Has)
-	} else if len(task.Placement.Platforms) == 0 {
-		task.Placement.Platforms = service.Platforms(found.Platforms)
+	if len(task.Placement.Platforms) == 0 {
+		task.Placement.Platforms = service.Platforms(tag.Found.Platforms)
 	}
 	return nil
 }
 
-// askRegistry asks once for each image.
-func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*service.Tag, error) {
-	if tag := plan.registry[image]; tag != nil {
-		return tag, nil
-	}
-	if plan.o.deployer && isStacksBuild(ctx, plan.node, plan.stack.Name, image) {
-		plan.registry[image] = &service.Tag{Name: image, Err: errdefs.ErrNotFound.WithMessage(ownapi.BuiltInSwarm)}
-		return plan.registry[image], nil
-	}
-	auth, err := plan.auth(image)
-	if err != nil {
-		return nil, err
-	}
-	tag := service.LookUpTag(ctx, plan.p, plan.node, image, auth)
-	plan.registry[image] = tag
-	return tag, ctx.Err()
-}
-
-// noteAnswer tells the user, once for each tag, if its registry has not confirmed it.
-func (plan *stackPlan) noteAnswer(tag *service.Tag) {
-	if slices.Contains(plan.noted, tag) {
-		return
-	}
-	plan.noted = append(plan.noted, tag)
-	switch unchecked := service.UncheckedNote(tag.Name, tag.Found); {
-	case tag.Err == nil && unchecked != "":
-		plan.note("%s", unchecked)
-	case tag.Err != nil && !errdefs.IsConflict(tag.Err):
-		plan.noteMissing(tag.Name, tag.Err)
-	}
-}
-
-// noteMissing reports why a registry has not described an image.
-func (plan *stackPlan) noteMissing(image string, err error) {
-	if !errdefs.IsUnauthorized(err) && !errdefs.IsPermissionDenied(err) {
-		plan.unanswered[image] = output.OneLine(strings.TrimPrefix(err.Error(), "Error response from daemon: "))
-		return
-	}
-	remedy := "deploy with --with-registry-auth, after `meshswarm login`"
-	if plan.o.auth {
-		remedy = "renew it with `meshswarm login`"
-	}
-	fmt.Fprintf(plan.p.Err, "note: the registry requires a login for %s, or has no such image: %s; until then tasks "+
-		"start only on nodes that have it, and services keep the image that they have\n", image, remedy)
-}
-
-// noteUnanswered handles a service whose tag could not be resolved. kept is the image that it gets. If that is pinned,
-// it prints a note. Otherwise it records the tag for noteUnresolved.
-func (plan *stackPlan) noteUnanswered(service, image, kept string) {
-	why, untold := plan.unanswered[image]
-	switch _, digest, pinned := strings.Cut(kept, "@sha256:"); {
-	case !untold:
-	case pinned:
-		fmt.Fprintf(plan.p.Err, "note: service %s keeps its old image (%.12s), as the registry has not said which "+
-			"image %s is now: %s\n", service, digest, image, why)
-	case !slices.Contains(plan.local, image):
-		plan.local = append(plan.local, image)
-	}
-}
-
-// noteUnresolved names the images that services get without a digest: first those that their registries do not have,
-// then those whose registries have not answered.
-func (plan *stackPlan) noteUnresolved() {
-	var unknown, unanswered []string
-	for _, image := range plan.local {
-		if errdefs.IsNotFound(plan.registry[image].Err) {
-			unknown = append(unknown, image)
-		} else {
-			unanswered = append(unanswered, image)
+// noteUnconfirmed says, once for each tag, why no registry has confirmed it.
+func (plan *stackPlan) noteUnconfirmed(tag *service.Tag) {
+	note := tag.UncheckedNote()
+	switch {
+	case errdefs.IsUnauthorized(tag.Err) || errdefs.IsPermissionDenied(tag.Err):
+		remedy := "deploy with --with-registry-auth, after `meshswarm login`"
+		if plan.o.auth {
+			remedy = "renew it with `meshswarm login`"
 		}
+		note = fmt.Sprintf("the registry requires a login for %s, or has no such image: %s", tag.Name, remedy)
+	case errdefs.IsNotFound(tag.Err):
+		note = fmt.Sprintf("the registry does not have %s, and no manager has it, so tasks start only on nodes that "+
+			"do: check the name, or build or load it (%[1]s: %s)", tag.Name, tag.Why())
+	case tag.Err != nil:
+		note = fmt.Sprintf("the tag %s was not checked, so the nodes pull it themselves: %s", tag.Name, tag.Why())
 	}
-	note := func(what string, images []string) {
-		if len(images) > 0 {
-			fmt.Fprintf(plan.p.Err, "note: %s %s, and no manager has such an image: tasks start only on nodes that "+
-				"have it, and running ones stay until then; check the name, or build or load it (%s: %s)\n", what,
-				strings.Join(images, ", "), images[0], plan.unanswered[images[0]])
-		}
+
+	if note != "" && !slices.Contains(plan.o.applying, hashOfNote(note)) {
+		plan.note("%s", note)
 	}
-	note("the registry does not have", unknown)
-	note("no registry answers for", unanswered)
 }

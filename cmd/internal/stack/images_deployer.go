@@ -2,7 +2,6 @@ package stack
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -52,7 +50,7 @@ func isStacksBuild(ctx context.Context, node *client.Client, stack, name string)
 func (plan *stackPlan) chooseWithoutRegistry(
 	ctx context.Context, task *swarm.TaskSpec, tag *service.Tag, user service.TagUser,
 ) (isChosen bool, _ error) {
-	if tag.Err == nil && tag.Found.Descriptor.Annotations[ownapi.AnnotationUnchecked] == "" {
+	if tag.IsConfirmed() {
 		return false, nil
 	}
 	runs := ""
@@ -127,7 +125,7 @@ func (plan *stackPlan) checkPinned(ctx context.Context, s *compose.Service, key,
 	if !plan.o.deployer || !strings.Contains(name, "@") {
 		return nil
 	}
-	tag, err := plan.askRegistry(ctx, name)
+	tag, err := plan.lookUp(ctx, name, fromRegistry)
 	if err != nil || tag.Err == nil {
 		return err
 	}
@@ -143,74 +141,4 @@ func (plan *stackPlan) checkPinned(ctx context.Context, s *compose.Service, key,
 	}
 	return fmt.Errorf("%sservice %s: %s: the image %s is not one that stack %s has built or can pull: %w", at(s), s.Key,
 		key, name, plan.stack.Name, tag.Err)
-}
-
-// pinHooks gives the pre_start hooks of a deployer's stack exact images: by a tag alone, a node could find the image of
-// another stack. An admin's deploy also pins hooks that are pinned already, because a change would replace the tasks.
-func (plan *stackPlan) pinHooks(ctx context.Context, s *compose.Service) error {
-	var had []string
-	have := plan.have.services[s.Spec.Name]
-	for _, h := range state.PreStartHooks(&have.Spec) {
-		had = append(had, h.Image)
-	}
-	wasPinned := slices.ContainsFunc(had, func(name string) bool {
-		return strings.Contains(name, "@") || stackimage.IsReserved(name)
-	})
-	if !plan.o.deployer && !wasPinned {
-		return nil
-	}
-	hooks, changed := state.PreStartHooks(&s.Spec), false
-	for i, h := range hooks {
-		if err := plan.checkPinned(ctx, s, "pre_start", h.Image); err != nil {
-			return err
-		}
-		if h.Image == "" || strings.Contains(h.Image, "@") {
-			continue
-		}
-		exact, err := plan.hookImage(ctx, h.Image, had)
-		if err != nil {
-			return fmt.Errorf("%sservice %s: pre_start: %w", at(s), s.Key, err)
-		}
-		changed = changed || exact != h.Image
-		hooks[i].Image = exact
-	}
-	if !changed {
-		return nil
-	}
-	var text strings.Builder
-	e := json.NewEncoder(&text)
-	e.SetEscapeHTML(false)
-	err := e.Encode(hooks)
-	s.Spec.Labels[state.LabelPreStart] = strings.TrimSpace(text.String())
-	return err
-}
-
-// hookImage returns the exact image for a hook's tag. had has the images of the service's present hooks.
-func (plan *stackPlan) hookImage(ctx context.Context, name string, had []string) (string, error) {
-	for _, s := range plan.stack.Services {
-		chosen := s.Spec.TaskTemplate.ContainerSpec.Image
-		isDeployersBuild := stackimage.IsReserved(chosen)
-		namesIt := fullName(s.Spec.Labels[compose.LabelImage]) == fullName(name)
-		if namesIt && (isDeployersBuild || !slices.Contains(had, name)) {
-			return chosen, nil
-		}
-	}
-	if slices.Contains(had, name) {
-		return name, nil // an admin has given the stack this tag
-	}
-	tag, err := plan.askRegistry(ctx, name)
-	if err != nil {
-		return "", err
-	}
-	if tag.Err == nil {
-		return name + "@" + tag.Found.Descriptor.Digest.String(), nil
-	}
-	own, built, isBuilt := findInStack(ctx, plan.node, plan.stack.Name, name)
-	if isBuilt {
-		return own + "@" + built.Descriptor.Digest.String(), nil
-	}
-	if i := slices.IndexFunc(had, func(old string) bool { return strings.HasPrefix(old, name+"@") }); i >= 0 {
-		return had[i], nil
-	}
-	return name, nil // the managers say why they refuse it
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
-	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -75,21 +74,16 @@ type stackPlan struct {
 	// with the name in the files, the value is the version's name. ids has the versions' IDs by "secret VERSION",
 	// including those of versions that a step has just created.
 	current, ids map[string]string
-	// registry caches the answers about tags by image. unanswered has the reasons that the user has not been told yet,
-	// and local lists those of their images for which a service has no digest.
-	registry   map[string]*service.Tag
-	unanswered map[string]string
-	local      []string
-	// noted are the answers that the user has been told about.
-	noted []*service.Tag
+	// renewed has the logins that replace expired ones, by the name of their service.
+	renewed map[string]string
 	// knownStats is the result of stats, once that was called.
 	knownStats *ownapi.Stats
 }
 
 func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *Options) *stackPlan {
 	return &stackPlan{
-		p: p, node: node, o: o, stack: stack, unanswered: map[string]string{},
-		current: map[string]string{}, ids: map[string]string{}, registry: map[string]*service.Tag{},
+		p: p, node: node, o: o, stack: stack, renewed: map[string]string{},
+		current: map[string]string{}, ids: map[string]string{},
 	}
 }
 
@@ -118,7 +112,6 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 		}
 	}
 	plan.removeLeftovers()
-	plan.noteUnresolved()
 	return plan, nil
 }
 

@@ -54,7 +54,8 @@ func NewProfiles(p *command.Program) *Profiles {
 // Flags implements service.Profiles.
 func (f *Profiles) Flags() []cli.Flag {
 	return append(f.o.sourceFlags(),
-		flags.Bool(&f.o.build, "build", "First build the image of a service of an inactive profile"),
+		flags.Bool(&f.o.build, "build", "Build the image of a service of an inactive profile, even if a registry has it"),
+		flags.Bool(&f.o.noBuild, "no-build", "Use the newest build for such a service"),
 		flags.Bool(&f.o.auth, "with-registry-auth", "Give the node your login for the registry of such a service"))
 }
 
@@ -152,7 +153,7 @@ func checkDependencies(ctx context.Context, node *client.Client, stack *compose.
 // plan builds the chosen service's image, and plans its deploy without other services.
 func (f *Profiles) plan(ctx context.Context, node *client.Client, stack *compose.Stack) (*stackPlan, error) {
 	progress := f.printingTo(f.p.Err)
-	if err := checkBuilds(ctx, node, stack, &f.o); err != nil {
+	if err := checkBuilds(ctx, f.p, node, stack, &f.o); err != nil {
 		return nil, err
 	}
 	if err := omitSharedAliases(ctx, f.printingTo(io.Discard), node, &f.o); err != nil {
@@ -215,7 +216,7 @@ func (t *temporary) create(ctx context.Context) error {
 	}
 	spec := plan.stack.Services[0].Spec
 	plan.fillIDs(spec.TaskTemplate.ContainerSpec)
-	login, err := plan.auth(spec.TaskTemplate.ContainerSpec.Image)
+	login, err := plan.o.loginFor(spec.TaskTemplate.ContainerSpec.Image)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -48,8 +47,8 @@ func (plan *stackPlan) isHiddenStep(left string) bool {
 func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 	f, stack := p.Failure, plan.stack.Name
 	again := "deploy again"
-	if slices.ContainsFunc(plan.stack.Services, func(s compose.Service) bool { return plan.o.builds(&s) }) {
-		again += " with --build" // without it, a service may keep its earlier image
+	if plan.o.build {
+		again += " with --build"
 	}
 	switch {
 	case p.Newer != 0:

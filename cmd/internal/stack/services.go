@@ -67,7 +67,7 @@ func (plan *stackPlan) serviceStep(ctx context.Context, s *compose.Service, step
 	have := plan.have.services[step.Name]
 	switch step.Do {
 	case doKeep:
-		if plan.o.DryRun && plan.o.builds(builderOf(plan.stack, s)) {
+		if plan.o.DryRun && plan.o.sourceOf(s) == fromBuild {
 			out.why = "updated if the build gives another image"
 		}
 		return out

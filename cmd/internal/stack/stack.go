@@ -201,6 +201,7 @@ type Options struct {
 	until                    until
 	waitTimeout              time.Duration
 	build, DryRun            bool
+	noBuild                  bool
 	renewUnnamed, adopt      bool
 	Resolve                  string
 	// origin is state.Deploy.Origin, once the files are read.
@@ -211,8 +212,7 @@ type Options struct {
 	found *defaults.Stack
 	// files has the positions of what has been loaded.
 	files *compose.Project
-	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.
-	unbuilt map[string]bool
+	imageChoices
 	// deployer is set if the user is limited to stacks, once checkBuilds has run.
 	deployer bool
 	// only names the services to deploy, or none for all. chosen has their keys, with those of their dependencies.

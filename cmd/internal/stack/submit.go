@@ -6,7 +6,6 @@ import (
 	"net/http"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
@@ -25,7 +24,7 @@ func (plan *stackPlan) carryOut(ctx context.Context) error {
 	request := plan.request()
 	for i, s := range request.Services {
 		var err error
-		if request.Listed[i].Login, err = plan.auth(s.Spec.TaskTemplate.ContainerSpec.Image); err != nil {
+		if request.Listed[i].Login, err = plan.o.loginFor(s.Spec.TaskTemplate.ContainerSpec.Image); err != nil {
 			return fmt.Errorf("the login for service %s: %w", s.Spec.Name, err)
 		}
 	}
@@ -72,35 +71,4 @@ func (plan *stackPlan) submit(ctx context.Context, request ownapi.DeployRequest)
 		return api.DeployProgress(ctx, plan.stack.Name, accepted.Number, from, services)
 	}
 	return plan.follow(ctx, accepted, progress)
-}
-
-// auth returns the credentials for an image's registry, if the user wants to send them.
-func (plan *stackPlan) auth(ref string) (string, error) {
-	if !plan.o.auth {
-		return "", nil
-	}
-	return image.RegistryAuth(ref)
-}
-
-// renewLogins sends the user's registry logins for unchanged services, as Docker does, because the stored logins may
-// have expired.
-func (plan *stackPlan) renewLogins(ctx context.Context) error {
-	if !plan.o.auth {
-		return nil
-	}
-	for _, step := range plan.steps {
-		have, there := plan.have.services[step.name]
-		if step.kind != "service" || step.do != doKeep || !there {
-			continue
-		}
-		name := have.Spec.TaskTemplate.ContainerSpec.Image
-		auth, err := plan.auth(name)
-		if err == nil {
-			err = ownapi.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
-		}
-		if err != nil {
-			return fmt.Errorf("renew the login of service %s: %w", step.name, err)
-		}
-	}
-	return nil
 }

@@ -1,5 +1,5 @@
 # env: TOKEN=sesame
-# The swarm gets no secret that only builds use, and one that cannot be read matters only with --build.
+# The swarm gets no secret that only builds use, and one that cannot be read matters only for a build.
 services:
   web:
     image: web

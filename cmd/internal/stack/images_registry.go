@@ -1,0 +1,79 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// lookUp asks which image a name means, for a source other than fromBuild.
+func (plan *stackPlan) lookUp(ctx context.Context, name string, source imageSource) (*service.Tag, error) {
+	if source == fromSwarm {
+		return service.LookUpInSwarm(ctx, plan.node, name), ctx.Err()
+	}
+	return plan.o.askRegistry(ctx, plan.p, plan.node, plan.stack.Name, name)
+}
+
+// askRegistry asks once for each image of a stack.
+func (o *Options) askRegistry(
+	ctx context.Context, p *command.Program, node *client.Client, stack, name string,
+) (*service.Tag, error) {
+	if tag := o.tags[name]; tag != nil {
+		return tag, nil
+	}
+	if o.tags == nil {
+		o.tags = map[string]*service.Tag{}
+	}
+
+	if o.deployer && isStacksBuild(ctx, node, stack, name) {
+		o.tags[name] = &service.Tag{Name: name, Err: errdefs.ErrNotFound.WithMessage(ownapi.BuiltInSwarm)}
+		return o.tags[name], nil
+	}
+
+	auth, err := o.loginFor(name)
+	if err != nil {
+		return nil, err
+	}
+	o.tags[name] = service.LookUpTag(ctx, p, node, name, auth)
+	return o.tags[name], ctx.Err()
+}
+
+// loginFor returns the credentials for an image's registry, if the user wants to send them.
+func (o *Options) loginFor(name string) (string, error) {
+	if !o.auth {
+		return "", nil
+	}
+	return image.RegistryAuth(name)
+}
+
+// renewLogins replaces the stored logins that have expired. With --with-registry-auth, it also sends the user's logins
+// for unchanged services, as Docker does.
+func (plan *stackPlan) renewLogins(ctx context.Context) error {
+	for _, step := range plan.steps {
+		have, there := plan.have.services[step.name]
+		if step.kind != "service" || !there {
+			continue
+		}
+
+		name := imageOfSpec(have.Spec)
+		auth := plan.renewed[step.name]
+		var err error
+		if auth == "" && step.do == doKeep {
+			auth, err = plan.o.loginFor(name)
+		}
+		if auth != "" {
+			err = ownapi.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
+		}
+		if err != nil {
+			return fmt.Errorf("renew the login of service %s: %w", step.name, err)
+		}
+	}
+	return nil
+}
