@@ -89,8 +89,8 @@ func LookUpInSwarm(ctx context.Context, node *client.Client, name string) *Tag {
 	return &Tag{Name: name, Err: err, inSwarm: true}
 }
 
-// knownToLastRelease is KnownTag.Image for a manager without that route. It may ask a registry, whose answer counts only
-// if the manager has that image.
+// knownToLastRelease is KnownTag.Image for a manager without that route. It may ask a registry, whose answer counts
+// only if the manager has that image.
 func knownToLastRelease(ctx context.Context, node *client.Client, name string) *registry.DistributionInspect {
 	t := Tag{Name: name}
 	if t.Found, t.Err = node.DistributionInspect(ctx, name, ""); t.Err != nil {

@@ -29,7 +29,9 @@ type buildChooser struct {
 }
 
 // chooseBuilds notes in o where each image comes from that has a build section, and that the deploy needs.
-func chooseBuilds(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+func chooseBuilds(
+	ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options,
+) error {
 	builders := neededBuilders(stack, o)
 	if len(builders) == 0 {
 		return nil

@@ -174,9 +174,11 @@ func TestImageOfService(t *testing.T) {
 		"its next version":       {web: both, m: &imageManager{runs: pinned("b"), inRegistry: "c"}, want: pinned("c")},
 		"its registry is down":   {web: both, m: &imageManager{runs: pinned("b"), status: down}, want: pinned("b")},
 		"it is built on request": {web: both, o: Options{build: true}, m: &imageManager{inRegistry: "c"}, want: builds},
-		"a name in no registry":  {web: both, m: &imageManager{runs: built, inSwarm: "a", origin: "built"}, want: builds},
-		"built by Compose":       {web: both, m: &imageManager{inSwarm: "a", origin: "docker"}, want: builds},
-		"loaded":                 {web: both, m: &imageManager{inSwarm: "a", origin: "loaded"}, want: pinned("a")},
+		"a name in no registry": {
+			web: both, m: &imageManager{runs: built, inSwarm: "a", origin: "built"}, want: builds,
+		},
+		"built by Compose": {web: both, m: &imageManager{inSwarm: "a", origin: "docker"}, want: builds},
+		"loaded":           {web: both, m: &imageManager{inSwarm: "a", origin: "loaded"}, want: pinned("a")},
 		"only docker can build it": {
 			web: "build: {ssh: [default]}, " + named, m: &imageManager{inSwarm: "a", origin: "docker"},
 			want: pinned("a"),
@@ -202,8 +204,8 @@ func TestImageOfService(t *testing.T) {
 			web: named + ", pull_policy: never", m: &imageManager{inRegistry: "c"}, want: "may not pull it",
 		},
 
-		"an outage blocks no hotfix": {web: named, m: &imageManager{runs: pinned("b"), status: down}, want: pinned("b")},
-		"an outage and a new tag":    {web: named, m: &imageManager{status: down}, want: "--resolve-image never"},
+		"an outage and a hotfix":  {web: named, m: &imageManager{runs: pinned("b"), status: down}, want: pinned("b")},
+		"an outage and a new tag": {web: named, m: &imageManager{status: down}, want: "--resolve-image never"},
 		"an outage and a login": {
 			web: named, m: &imageManager{runs: pinned("b"), hasLogin: true, status: down},
 			want: "--resolve-image changed",

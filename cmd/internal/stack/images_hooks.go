@@ -34,8 +34,8 @@ func (plan *stackPlan) pinHooks(ctx context.Context, s *compose.Service) error {
 			continue
 		}
 
-		// Pinning a hook replaces the tasks, so a deployed tag stays until an image changes. A deployer may not pin what
-		// an admin has given the stack.
+		// Pinning a hook replaces the tasks, so a deployed tag stays until an image changes. A deployer may not pin
+		// what an admin has given the stack.
 		mayStay := slices.Contains(had, h.Image) && (keepsImage || plan.o.deployer)
 		exact, err := plan.hookImage(ctx, s, h.Image, had, mayStay)
 		if err != nil {

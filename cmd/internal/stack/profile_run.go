@@ -54,7 +54,8 @@ func NewProfiles(p *command.Program) *Profiles {
 // Flags implements service.Profiles.
 func (f *Profiles) Flags() []cli.Flag {
 	return append(f.o.sourceFlags(),
-		flags.Bool(&f.o.build, "build", "Build the image of a service of an inactive profile, even if a registry has it"),
+		flags.Bool(&f.o.build, "build",
+			"Build the image of a service of an inactive profile, even if a registry has it"),
 		flags.Bool(&f.o.noBuild, "no-build", "Use the newest build for such a service"),
 		flags.Bool(&f.o.auth, "with-registry-auth", "Give the node your login for the registry of such a service"))
 }
