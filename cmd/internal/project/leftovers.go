@@ -39,8 +39,8 @@ type succession struct {
 	carried checkout.Files
 	// hadEntries has the directories that are not empty in last.
 	hadEntries map[string]bool
-	// displaced has the leftovers that cannot be carried, because the checkout has a file or a link in place of their
-	// directory.
+	// displaced has the leftovers that cannot be carried, because a file, a link or another mount has taken the place
+	// of their directory.
 	displaced []string
 	// changes is what the seed does to the volume if no leftover is removed.
 	changes checkout.Changes
@@ -84,7 +84,7 @@ func (s *succession) findLeftovers() {
 		case !stays:
 		case needsDir(path.Dir(name)):
 			s.carried[name] = e
-		case e.Kind != checkout.Directory && isBelowFile(local, name):
+		case e.Kind != checkout.Directory && (isBelowFile(local, name) || isMissing(s.fileOf(name))):
 			s.displaced = append(s.displaced, name)
 		}
 	}

@@ -77,7 +77,7 @@ func (a *adapter) refuseLeftovers(s *succession) {
 
 	keep := "list it in .gitignore"
 	if len(s.displaced) > 0 {
-		keep = "restore its directory, in whose place you have a file or a link"
+		keep = "restore its directory, which a file, a link or another mount has replaced"
 	}
 	a.refuse(s.place, s.place.root, "this checkout lacks what an earlier deploy has sent although git did not track "+
 		"it: %s. To remove that from the swarm, deploy once with --remove-leftovers; to keep it, %s",

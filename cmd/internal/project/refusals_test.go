@@ -164,6 +164,15 @@ var refusals = map[string]func(s *site){
 		s.deploy(ignoresDist + "uploads/a=1")
 		s.refuses(s.newCheckout(ignoresDist+"uploads->/mnt"), "./p/uploads/a", "restore its directory")
 	},
+	"so does another mount": func(s *site) {
+		s.deploy(ignoresDist + "uploads/a=1")
+		s.covers = true
+		s.refuses(s.newCheckout(ignoresDist+"uploads/"), "./p/uploads/a", "another mount")
+
+		s.removes = true
+		s.deploy(ignoresDist + "uploads/")
+		s.expect("")
+	},
 	"a laptop runs the project": func(s *site) {
 		const own = ignoresDist + "app.log=X uploads/index.html=X uploads/a.png=X +settings=1"
 		s.deploy(strings.ReplaceAll(own, "X", "1"))

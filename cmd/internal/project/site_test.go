@@ -34,6 +34,8 @@ type site struct {
 	readOnly, removes   bool
 	// hashesLittle has the node report only the size of an edited file, as that of 0.6 does.
 	hashesLittle bool
+	// covers adds an unnamed volume at /p/uploads.
+	covers bool
 
 	secrets []swarm.Secret
 	// history has the spec of each deploy that has changed it. report is that of the last deploy.
@@ -179,6 +181,9 @@ func (s *site) try(dir string) (restarts bool, refusal error) {
 	if s.readOnly {
 		mount += ":ro"
 	}
+	if s.covers {
+		mount += "', '/p/uploads"
+	}
 	file := filepath.Join(dir, "c.yml")
 	s.must(os.WriteFile(file, []byte("services:\n  "+a("'"+mount+"'")), 0o644))
 	var refused error
@@ -265,7 +270,7 @@ func (s *site) run(spec swarm.ServiceSpec) (restarts bool) {
 
 func uses(spec swarm.ServiceSpec) (all []any) {
 	for _, m := range spec.TaskTemplate.ContainerSpec.Mounts {
-		all = append(all, m.Source, m.ReadOnly, m.VolumeOptions.Labels)
+		all = append(all, m.Source, m.ReadOnly, state.ProjectPath(m), state.IsSeeded(m))
 	}
 	for _, r := range spec.TaskTemplate.ContainerSpec.Secrets {
 		all = append(all, r.SecretName)
