@@ -1,6 +1,6 @@
 # A web page whose image is built on the node, with or without Docker:
 #
-#   meshswarm deploy --wait --compose-file examples/build/compose.yaml hello
+#   meshswarm deploy --compose-file examples/build/compose.yaml hello
 #   curl http://localhost:8080
 services:
   web:

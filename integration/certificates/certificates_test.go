@@ -55,7 +55,8 @@ func TestCertificates(t *testing.T) {
 
 	s.On(t, 1, "stack", "rm", "shop")
 	lab.Eventually(t, time.Minute, "the stack is deployed again", func() error {
-		_, err := s.Run("-H", s.Socket(1), "deploy", "-c", s.composeFile(t, shop, "node.role == worker"), "shop")
+		file := s.composeFile(t, shop, "node.role == worker")
+		_, err := s.Run("-H", s.Socket(1), "deploy", "--detach", "-c", file, "shop")
 		return err
 	})
 	if again := s.await(t, shop, 1, 2, 3, worker); !again.Equal(first) {
@@ -96,7 +97,7 @@ func (s *swarm) composeFile(t testing.TB, host, constraint string) string {
 }
 
 func (s *swarm) deploy(t testing.TB, host, constraint string) {
-	s.On(t, 1, "deploy", "-c", s.composeFile(t, host, constraint), "shop")
+	s.On(t, 1, "deploy", "--detach", "-c", s.composeFile(t, host, constraint), "shop")
 }
 
 func (s *swarm) wantOrders(t testing.TB, n int) {

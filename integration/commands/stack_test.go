@@ -132,7 +132,7 @@ func TestStack(t *testing.T) {
 
 	// The stack can be deployed again immediately after its removal.
 	l.On(t, 1, "stack", "rm", "shop")
-	deploy()
+	deploy("--detach")
 	out = l.On(t, 1, "stack", "rm", "--detach=false", "shop")
 	if !strings.Contains(out, "Removing network shop_default") {
 		t.Errorf("stack rm:\n%s", out)

@@ -175,7 +175,7 @@ func onTerminal(t *testing.T, cmd *exec.Cmd) (keyboard io.Writer, wait func() (s
 	}
 }
 
-// testTerminal: on a terminal, Ctrl-C only stops watching, and otherwise the command waits for the outcome.
+// testTerminal: on a terminal, Ctrl-C only stops watching, and the unknown outcome is no success.
 func testTerminal(t *testing.T, l *lab.Lab) {
 	m := newMigrating(t, l, "terminal")
 	keyboard, wait := onTerminal(t, m.command(t, 2))
@@ -183,7 +183,7 @@ func testTerminal(t *testing.T, l *lab.Lab) {
 	if _, err := io.WriteString(keyboard, "\x03"); err != nil {
 		t.Fatal(err)
 	}
-	if out, code := wait(); code != 0 || !strings.Contains(out, "Deploy 2 goes on in the background") {
+	if out, code := wait(); code != 1 || !strings.Contains(out, "Deploy 2 goes on in the background") {
 		t.Errorf("exit code %d after Ctrl-C:\n%s", code, out)
 	}
 	m.allowHookToEnd(t)

@@ -31,7 +31,7 @@ func testRoutesMove(t *testing.T, l *lab.Lab) {
 		}
 		return text + "    x-web: moves.test:8080\n"
 	}
-	expect(t, l, file("blue"), deploy+"moves", 0)
+	expect(t, l, file("blue"), deploy+"--detach moves", 0)
 	underLoad(t, l, "moves.test", func() {
 		expect(t, l, file("green", "blue"), deploy+"moves", 0, "Creating service moves_green", "Moving site moves.test")
 		expect(t, l, "", "web ls", 0, "moves.test", "moves_green")

@@ -48,7 +48,7 @@ func TestDashboard(t *testing.T) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", "dashboard.js", string(setup))
 	if *picture != "" {
-		l.On(t, 1, "deploy", "-c", "examples/voting/compose.yaml", "voting")
+		l.On(t, 1, "deploy", "--detach", "-c", "examples/voting/compose.yaml", "voting")
 		to, _ := filepath.Abs(*picture) // the test has a working directory
 		cmd = exec.CommandContext(ctx, "node", "picture.js", string(setup), to, lab.Addr(1))
 	}

@@ -247,7 +247,8 @@ func TestDevicesOnDocker(t *testing.T) {
     command: [write:/dev/dri/renderD128, write:/dev/ttyACM0, owner:/dev/ttyACM0, say:end, wait:600]
     stop_grace_period: 0s
     read_only: true
-    devices: ["DIR/dri:/dev/dri", {source: "DIR/pci-0:1:1.0-port0", target: /dev/ttyACM0}]`, "DIR", dir))
+    devices: ["DIR/dri:/dev/dri", {source: "DIR/pci-0:1:1.0-port0", target: /dev/ttyACM0}]`, "DIR", dir),
+		"--detach")
 	if err != nil {
 		t.Fatalf("deploy: %v\n%s", err, out)
 	}

@@ -126,7 +126,7 @@ func deployValues(t *testing.T, l *lab.Lab) *planted {
 	if err := hasAll(out, "failure of pre_start"); err != nil {
 		t.Fatal(err)
 	}
-	l.On(t, 1, deploy...)
+	l.On(t, 1, append(deploy, "--detach")...)
 	return file
 }
 

@@ -53,7 +53,7 @@ func TestDrainMovesCopies(t *testing.T) {
 	shows := showing(t, l)
 	r := l.Watch(t, 3*time.Second)
 	l.On(t, 1, "node", "update", "--availability", "pause", "node3")
-	shows("the bind mount at /host is not copied", "deploy", "-c", file, "shop")
+	shows("the bind mount at /host is not copied", "deploy", "--detach", "-c", file, "shop")
 	for _, service := range []string{"shop_db", "shop_cache"} {
 		shows("kept", "service", "exec", service, "sh", "-c", "echo kept > /data/notes; cat /data/notes")
 	}

@@ -132,10 +132,11 @@ func (m *manual) write(t *testing.T, files map[string]string) {
 	}
 }
 
+// deploy does not wait for the tasks, unless --wait precedes the stack's name.
 func (m *manual) deploy(t *testing.T, stack, file string) string {
 	t.Helper()
 	m.write(t, map[string]string{"compose.yaml": file})
-	return m.RunCommands(t, 1, "meshswarm deploy "+stack)
+	return m.RunCommands(t, 1, "meshswarm deploy --detach "+stack)
 }
 
 // exec runs a command in the task of a service, as soon as that works.

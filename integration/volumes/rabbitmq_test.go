@@ -49,7 +49,7 @@ func TestRabbitMQ(t *testing.T) {
 	if err := os.WriteFile(file, []byte(brokerProject), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	b.On(t, 1, "deploy", "--compose-file", file, "shop")
+	b.On(t, 1, "deploy", "--detach", "--compose-file", file, "shop")
 	task := b.awaitVhost(t, "/", "")
 	if out, err := b.control("add_vhost", "orders"); err != nil {
 		t.Fatal(out, err)
@@ -67,7 +67,7 @@ func TestRabbitMQ(t *testing.T) {
 		}},
 		{"a removed stack", func(t *testing.T) {
 			b.On(t, 1, "stack", "rm", "shop")
-			b.On(t, 1, "deploy", "--compose-file", file, "shop")
+			b.On(t, 1, "deploy", "--detach", "--compose-file", file, "shop")
 		}},
 		{"a lost node", b.loseHolder},
 	} {

@@ -32,7 +32,7 @@ func TestVoting(t *testing.T) {
 	})
 	l = lab.NewOwn(t, 3, 1, images.Tools, images.Redis, "meshswarm-example/postgres:1")
 	l.UseWebPorts(t)
-	l.On(t, 1, "deploy", "-c", "examples/voting/compose.yaml", stack)
+	l.On(t, 1, "deploy", "--detach", "-c", "examples/voting/compose.yaml", stack)
 	vote, result := fmt.Sprintf("http://%s:5000/", lab.Addr(2)), fmt.Sprintf("http://%s:5001/", lab.Addr(3))
 
 	browser := http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}

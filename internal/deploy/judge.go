@@ -181,7 +181,7 @@ func (r *run) count(s *Service, since time.Time) verdict {
 				v.starting = t.Since
 			}
 			if t.wanted() {
-				v.detail = cmp.Or(v.detail, t.doing())
+				v.detail = cmp.Or(v.detail, s.awaitedStop(t), t.doing())
 			}
 			if last, times := r.placeFailure(s, p, since); last != nil && v.failure == nil && !t.runs() {
 				v.failure = taskFailure(s, last, times)

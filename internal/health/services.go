@@ -45,6 +45,8 @@ type tally struct {
 	repeats int
 	// resting has exited with code 0, and its successor does not run yet.
 	resting *swarm.Task
+	// stopping still runs, although it has been told to stop.
+	stopping *swarm.Task
 	// unreachable should run on a node that is down.
 	unreachable *swarm.Task
 }
@@ -71,6 +73,9 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 			worked[p] = true
 			if st.Err != "" && t.DesiredState == swarm.TaskStateRunning {
 				c.troubled = t
+			}
+			if t.DesiredState == swarm.TaskStateShutdown {
+				c.stopping = t
 			}
 		case st.State == swarm.TaskStateComplete:
 			if !last && !worked[p] {
@@ -216,6 +221,9 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	case c.starting != nil && isSilent(c.starting, now):
 		return Problem{Severity: Warning, Command: "service logs --tail 50",
 			Text: runs + ", and a new one " + c.starting.Status.Message}
+	case missing && c.failures == 0 && c.awaitsOldTask(now):
+		return Problem{Severity: Info, Command: "service explain",
+			Text: runs + ": a new one waits for the old one to finish its work"}
 	case missing && c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
 		return Problem{Severity: Warning, Command: ps,
 			Text: fmt.Sprintf("%s: one has been %s for more than %.0f minutes", runs, c.starting.Status.State,

@@ -29,6 +29,10 @@ func TestPresentReason(t *testing.T) {
 	again.Spec.RestartPolicy = nil
 	held := task(1, "ready", 0, "")
 	held.DesiredState = swarm.TaskStateReady
+	finishing, patient := task(1, running, 90, ""), task(1, "ready", 20, "")
+	finishing.DesiredState, patient.DesiredState = swarm.TaskStateShutdown, swarm.TaskStateReady
+	stuck := finishing
+	finishing.Spec.ContainerSpec = &swarm.ContainerSpec{StopGracePeriod: new(time.Hour)}
 	slow := task(1, "starting", 0, "")
 	slow.Status.Message = state.NotHealthyYet + ": no curl"
 	silent, warming := task(1, "starting", 2, ""), task(1, "starting", 0, "")
@@ -47,6 +51,10 @@ func TestPresentReason(t *testing.T) {
 			"warning service web keeps exiting with code 0 and being restarted; to run it only once"},
 		"a worker is between two rounds": {0, 1, []swarm.Task{ended("complete", 2, "", "any"), held},
 			"info service web runs 0 of 1 tasks: one has exited with code 0, and is restarted"},
+		"an old worker finishes its job": {0, 1, []swarm.Task{finishing, patient},
+			"info service web runs 0 of 1 tasks: a new one waits for the old one to finish its work"},
+		"an old task does not stop": {0, 1, []swarm.Task{stuck, patient},
+			"warning service web runs 0 of 1 tasks: one has been ready for more than"},
 		"a check that does not pass": {0, 1, []swarm.Task{slow},
 			"warning service web runs 0 of 1 tasks: one is not healthy yet: no curl"},
 		"a new version does not answer": {1, 1, []swarm.Task{task(1, running, 30, ""), silent},

@@ -32,6 +32,10 @@ type Options struct {
 	Rollback bool
 	// Scale is set if only the number of tasks has changed, so that the failed hook of an earlier update is no error.
 	Scale bool
+	// Replicas is the number that the user has asked for, if any. OwnSpec is set if the user has asked for the tasks'
+	// spec. The wait fails if somebody else changes that.
+	Replicas *uint64
+	OwnSpec  bool
 	// Moves are the tasks that a rebalance moves to other nodes. PreviousUpdate is the status of the update before this
 	// one.
 	Moves          []state.Move
@@ -40,7 +44,7 @@ type Options struct {
 
 // Wait shows the progress of a service's tasks. It returns when all of them have run for the monitoring period,
 // when the update or the job has ended, or with an error when the service will not converge. Ctrl-C (or SIGTERM) ends
-// the display, not the update.
+// the wait, not the update. A wait that ends before the outcome is known returns a *command.IncompleteError.
 func Wait(ctx context.Context, p *command.Program, node *client.Client, service string, what Options) error {
 	w := NewWatch(node, service, output.NewDisplay(p.Out, what.Quiet), time.Now(), what)
 	heard := time.Now()
@@ -64,11 +68,7 @@ func Wait(ctx context.Context, p *command.Program, node *client.Client, service 
 		pause := max(Poll, min(2*time.Since(asked), longestPoll))
 		if ctxtime.Sleep(ctx, pause) != nil {
 			w.show.Close()
-			if w.convergedAt.IsZero() {
-				fmt.Fprintf(p.Out, "Operation continuing in background.\nUse `meshswarm service ps %s` to check "+
-					"progress.\n", service)
-			}
-			return nil
+			return w.unfinished(context.Cause(ctx))
 		}
 	}
 }
@@ -105,11 +105,17 @@ type Watch struct {
 	warnings []string
 	// Failed is the task that the returned error is about.
 	Failed *swarm.Task
+	// first is the service's spec at the first poll.
+	first *swarm.ServiceSpec
+	// advanced is when the wait has last come closer to its end. mostRunning is the most tasks that have run at once.
+	advanced    time.Time
+	mostRunning int
 }
 
 // NewWatch begins to wait for a service whose change began at since.
 func NewWatch(node *client.Client, service string, show output.Display, since time.Time, o Options) *Watch {
-	return &Watch{Options: o, node: node, Service: service, show: show, began: time.Now(), since: since}
+	return &Watch{Options: o, node: node, Service: service, show: show, began: time.Now(), since: since,
+		advanced: time.Now()}
 }
 
 // snapshot is the service's state at one poll.
@@ -131,6 +137,10 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	if s.service, _, err = w.node.ServiceInspectWithRaw(ctx, w.Service, swarm.ServiceInspectOptions{}); err != nil {
 		return false, err
 	}
+	if err := w.superseded(&s.service); err != nil {
+		return false, err
+	}
+
 	switch s.service.Spec.Labels[state.LabelStackState] {
 	case state.StackStopped:
 		w.show.Set("stack", "is stopped; the change applies when it starts")
@@ -138,7 +148,7 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	case state.StackStarting:
 		w.show.Set("stack", "is starting; the service waits for its dependencies")
 		w.show.Flush()
-		return false, nil
+		return false, w.overdue(&s, "it waits for its dependencies")
 	}
 	s.status = w.currentUpdate(s.service.UpdateStatus)
 	hookFailed := s.updateIs(swarm.UpdateStatePaused) && s.updateMessage().Code == reason.HookFailed
@@ -153,6 +163,7 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 		return true, nil
 	}
 	if w.showHook(ctx, &s) {
+		w.advanced = time.Now() // the swarm limits a hook's time
 		return false, nil
 	}
 	if err := w.readTasks(ctx, &s); err != nil {
@@ -163,18 +174,27 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 			w.show.Set("", "job complete")
 			return true, nil
 		}
-		return false, w.persistentFailure(&s)
+		if s.isNowhere() {
+			return w.noNodes(&s)
+		}
+		return false, cmp.Or(w.persistentFailure(&s), w.stuck(&s))
 	}
 	w.updateLines(&s)
 	if s.earlier {
 		w.warnings = append(w.warnings, "all tasks run the previous version: "+s.service.UpdateStatus.Message)
 	}
+	if s.isNowhere() {
+		w.show.Flush()
+		return w.noNodes(&s)
+	}
+
 	done = w.stable(&s)
 	w.show.Flush()
 	if done || s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
+		w.advanced = time.Now()
 		return done, nil // during an update the swarm decides what counts as a failure
 	}
-	return false, w.persistentFailure(&s)
+	return false, cmp.Or(w.persistentFailure(&s), w.stuck(&s))
 }
 
 // readTasks reads the service's tasks and the nodes.
@@ -286,7 +306,7 @@ func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err e
 		w.updated = w.updated || message.Code != reason.HookRuns
 	case swarm.UpdateStateCompleted:
 		w.updated = true
-		return w.lines == nil, nil // all tasks were ready before the first poll
+		return w.hasEndedUnseen(ctx, s)
 	case swarm.UpdateStatePaused:
 		if message.Code == reason.HookFailed {
 			return false, w.hookFailure(ctx, s)
@@ -306,7 +326,7 @@ func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err e
 				"`meshswarm service ps --no-trunc %[1]s`",
 				name, cmp.Or(w.rollbackReason, message), w.lastFailure(ctx, s))
 		}
-		return w.lines == nil, nil
+		return w.hasEndedUnseen(ctx, s)
 	case swarm.UpdateStateRollbackPaused:
 		return false, fmt.Errorf("service rollback paused: %s%s\nThe other tasks stay as they were. See `meshswarm "+
 			"service ps --no-trunc %s`, then continue with `meshswarm service update`", message,
@@ -317,9 +337,6 @@ func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err e
 
 // stable reports whether all tasks have run for long enough, and shows the time that is left.
 func (w *Watch) stable(s *snapshot) bool {
-	if s.service.Spec.Mode.Global != nil && len(s.tasks) == 0 {
-		return w.noNodes(s)
-	}
 	working := s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
 	if working && len(w.Moves) > 0 {
 		return false // all tasks run, but not yet where they should
@@ -335,8 +352,9 @@ func (w *Watch) stable(s *snapshot) bool {
 		w.convergedAt = time.Now()
 	}
 	left := monitor(s) - time.Since(w.convergedAt)
+	isMonitored := w.updated && !s.hasFailures() // by the update itself
 	switch {
-	case !working && (w.updated || left <= 0): // an update has done the monitoring itself
+	case !working && (isMonitored || left <= 0):
 		w.show.Set("verify", fmt.Sprintf("Service %s converged", s.service.ID))
 		return true
 	case left > 0:

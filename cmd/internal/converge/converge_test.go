@@ -1,8 +1,9 @@
 package converge
 
 import (
-	"bytes"
 	"context"
+	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -82,7 +83,7 @@ func TestHopelessLate(t *testing.T) {
 	}
 }
 
-// A signal ends the display with a note on what continues, even while the node does not answer.
+// A signal ends the wait with an error that says what continues, even while the node does not answer.
 func TestConvergeInterrupted(t *testing.T) {
 	node, err := command.DialHost("unix:///nowhere/s")
 	if err != nil {
@@ -90,14 +91,10 @@ func TestConvergeInterrupted(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	var out bytes.Buffer
-	p := &command.Program{Out: &out}
-	if err := Wait(ctx, p, node, "web", Options{}); err != nil {
-		t.Error(err)
-	}
-	if want := "Operation continuing in background.\nUse `meshswarm service ps web` to check " +
-		"progress.\n"; out.String() != want {
-		t.Errorf("%q, not %q", out.String(), want)
+
+	err = Wait(ctx, &command.Program{Out: io.Discard}, node, "web", Options{})
+	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "goes on in the background") {
+		t.Errorf("Wait = %v, want the interruption, and what goes on", err)
 	}
 }
 

@@ -79,17 +79,6 @@ func (w *Watch) persistentFailure(s *snapshot) error {
 	return nil
 }
 
-// noNodes reports whether a global service has found no node for so long that the command should stop waiting.
-func (w *Watch) noNodes(s *snapshot) bool {
-	if s.status != nil || time.Since(w.began) < state.DefaultMonitor {
-		return false
-	}
-	w.warnings = append(w.warnings,
-		fmt.Sprintf("no node can run service %[1]s. It starts on suitable nodes that join later. See `meshswarm "+
-			"service explain %[1]s`", s.service.Spec.Name))
-	return true
-}
-
 // rollbackCommand returns the command that undoes the last change of a service.
 func rollbackCommand(s swarm.Service) string { return "meshswarm service rollback " + s.Spec.Name }
 

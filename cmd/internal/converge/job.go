@@ -31,7 +31,7 @@ func (w *Watch) updateJobLines(s *snapshot) (done bool) {
 	}
 	if w.lines == nil && s.wanted == 0 && s.service.Spec.Mode.GlobalJob != nil {
 		w.show.Set("job progress", "waiting for tasks")
-		return w.noNodes(s)
+		return false
 	}
 	w.setJobLines(s, newest, active, concurrent)
 	w.hint(s, newest)

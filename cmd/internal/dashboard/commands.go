@@ -102,7 +102,7 @@ func (c *pageCommands) Deploy(ctx context.Context, manager *client.Client, d das
 	s dashboard.Streams) error {
 	p := c.program(manager, s)
 	return forPage(p, stack.Deploy(ctx, p, manager, &stack.Options{
-		Files: stack.StringList{"-"}, Sealed: true, Variables: d.Variables,
+		Files: stack.StringList{"-"}, Sealed: true, Variables: d.Variables, Detach: true,
 		Prune: d.Prune, DryRun: d.DryRun, Quiet: true, Resolve: stack.ResolveAlways, OnLoaded: d.OnLoaded,
 	}, d.Stack))
 }

@@ -2,6 +2,7 @@ package secret
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -111,6 +112,9 @@ func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kin
 			fmt.Fprintf(p.Err, "%s:\n", service.Spec.Name)
 		}
 		failed = converge.Wait(ctx, p, node, id, converge.Options{Quiet: quiet})
+		if _, isUnfinished := errors.AsType[*command.IncompleteError](failed); isUnfinished {
+			return failed // no update has failed, so the swarm reverts nothing
+		}
 		if failed != nil {
 			break
 		}

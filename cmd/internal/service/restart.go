@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func restartCommand(p *command.Program) *cli.Command {
@@ -28,6 +29,11 @@ func restartCommand(p *command.Program) *cli.Command {
 				if err != nil {
 					return err
 				}
+				if service.Spec.Labels[state.LabelStackState] == state.StackStopped {
+					return fmt.Errorf("service %s is stopped with its stack: `meshswarm stack start %s` starts it",
+						service.Spec.Name, service.Spec.Labels[state.LabelStack])
+				}
+
 				service.Spec.TaskTemplate.ForceUpdate++
 				done, err := node.ServiceUpdate(c.Context, service.ID, service.Version, service.Spec,
 					swarm.ServiceUpdateOptions{
@@ -41,7 +47,8 @@ func restartCommand(p *command.Program) *cli.Command {
 				if detach {
 					continue
 				}
-				if err := converge.Wait(c.Context, p, node, service.ID, converge.Options{Quiet: quiet}); err != nil {
+				what := converge.Options{Quiet: quiet, OwnSpec: true}
+				if err := converge.Wait(c.Context, p, node, service.ID, what); err != nil {
 					return err
 				}
 			}

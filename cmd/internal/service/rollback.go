@@ -50,7 +50,7 @@ func rollBack(ctx context.Context, p *command.Program, node *client.Client, name
 	if detach {
 		return nil
 	}
-	return converge.Wait(ctx, p, node, service.ID, converge.Options{Quiet: quiet, Rollback: true})
+	return converge.Wait(ctx, p, node, service.ID, converge.Options{Quiet: quiet, Rollback: true, OwnSpec: true})
 }
 
 // onlyRestart warns if a service's last update was a restart, so that its rollback changes nothing.

@@ -63,41 +63,60 @@ type runFollower struct {
 	shown     map[string]bool // tasks, and reasons for waiting
 }
 
+// follow returns when the run has ended. It outlasts a change of the leader.
 func (f *runFollower) follow(ctx context.Context) error {
-	name := f.service.Spec.Name
+	heard := time.Now()
 	for {
-		all, err := ownapi.New(f.node).Runs(ctx)
-		if err != nil {
-			return err
-		}
-		runs, exists := all[f.service.ID]
-		if !exists {
-			return fmt.Errorf("job %s was removed, or no longer has a schedule", name)
-		}
-		result, err := f.printTasks(ctx)
-		if err != nil {
-			return err
-		}
-		if runs.Last.Iteration == f.iteration {
-			result = runs.Last // otherwise a later run has ended already, and only the tasks show the outcome
-		}
+		hasEnded, err := f.poll(ctx)
 		switch {
-		case runs.Last.Iteration < f.iteration:
-		case result.Error == "":
-			return nil
-		default:
-			return &command.StatusError{Code: cmp.Or(result.ExitCode, 1),
-				Err: fmt.Errorf("job %s has failed: %s", name, strings.TrimPrefix(result.Error, "task: "))}
+		case hasEnded:
+			return err
+		case err == nil:
+			heard = time.Now()
+		case !converge.Hiccup(err, heard):
+			return err
 		}
+
 		if err := ctxtime.Sleep(ctx, converge.Poll); err != nil {
 			return err
 		}
 	}
 }
 
+// poll prints what is new. If the run has ended, the error is its outcome.
+func (f *runFollower) poll(ctx context.Context) (hasEnded bool, err error) {
+	name := f.service.Spec.Name
+	all, err := ownapi.New(f.node).Runs(ctx)
+	if err != nil {
+		return false, err
+	}
+	runs, exists := all[f.service.ID]
+	if !exists {
+		return true, fmt.Errorf("job %s was removed, or no longer has a schedule", name)
+	}
+
+	result, err := f.printTasks(ctx)
+	if err != nil || runs.Last.Iteration < f.iteration {
+		return false, err
+	}
+	if runs.Last.Iteration == f.iteration {
+		result = &runs.Last // otherwise a later run has ended already, and only the tasks show the outcome
+	}
+
+	switch {
+	case result == nil:
+		return true, fmt.Errorf("the outcome is unknown, because a later run has replaced this one: see `meshswarm "+
+			"service logs %s`", name)
+	case result.Error == "":
+		return true, nil
+	}
+	return true, &command.StatusError{Code: cmp.Or(result.ExitCode, 1),
+		Err: fmt.Errorf("job %s has failed: %s", name, strings.TrimPrefix(result.Error, "task: "))}
+}
+
 // printTasks prints the output of the tasks that have started since the last call, each until its end. It returns the
-// outcome of the newest task.
-func (f *runFollower) printTasks(ctx context.Context) (result state.Run, err error) {
+// outcome of the newest task, or nil if the run has none.
+func (f *runFollower) printTasks(ctx context.Context) (result *state.Run, err error) {
 	tasks, err := f.node.TaskList(ctx,
 		swarm.TaskListOptions{Filters: filters.NewArgs(filters.Arg("service", f.service.ID))})
 	if err != nil {
@@ -109,9 +128,9 @@ func (f *runFollower) printTasks(ctx context.Context) (result state.Run, err err
 			continue
 		}
 		st, made := t.Status, command.ValueOf(t.Status.ContainerStatus)
-		result = (state.Run{})
+		result = &state.Run{}
 		if st.State != swarm.TaskStateComplete {
-			result = state.Run{Error: cmp.Or(st.Err, st.Message), ExitCode: made.ExitCode}
+			result = &state.Run{Error: cmp.Or(st.Err, st.Message, string(st.State)), ExitCode: made.ExitCode}
 		}
 		switch {
 		case !state.Terminal(st.State) && st.Err != "" && !f.shown[st.Err]:

@@ -64,6 +64,7 @@ func scaleServices(ctx context.Context, p *command.Program, wanted []scaling, de
 		return err
 	}
 	var scaled []string
+	replicas := map[string]*uint64{} // the last number counts if a service is named twice
 	failed := false
 	for _, s := range wanted {
 		if err := scaleService(ctx, p, node, s); err != nil {
@@ -73,12 +74,14 @@ func scaleServices(ctx context.Context, p *command.Program, wanted []scaling, de
 		}
 		fmt.Fprintf(p.Out, "%s scaled to %d\n", s.service, s.replicas)
 		scaled = append(scaled, s.service)
+		replicas[s.service] = &s.replicas
 	}
 	for _, name := range scaled {
 		if detach {
 			break
 		}
-		if err := converge.Wait(ctx, p, node, name, converge.Options{Scale: true}); err != nil {
+		what := converge.Options{Scale: true, Replicas: replicas[name]}
+		if err := converge.Wait(ctx, p, node, name, what); err != nil {
 			fmt.Fprintf(p.Err, "%s: %s\n", name, p.DescribeError(err))
 			failed = true
 		}

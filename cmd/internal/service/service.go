@@ -159,7 +159,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 func (o *serviceOptions) finish(ctx context.Context, p *command.Program, node *client.Client, id string,
 	spec swarm.ServiceSpec) error {
 	if !o.detach {
-		if err := converge.Wait(ctx, p, node, id, converge.Options{Quiet: o.quiet}); err != nil {
+		if err := converge.Wait(ctx, p, node, id, converge.Options{Quiet: o.quiet, OwnSpec: true}); err != nil {
 			return err
 		}
 	}

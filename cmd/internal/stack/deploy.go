@@ -21,7 +21,9 @@ import (
 
 // DeployCommand is `meshswarm deploy` and `meshswarm stack deploy`.
 func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Command {
-	o, detach := Options{Resolve: ResolveAlways}, true
+	o := Options{Resolve: ResolveAlways}
+	var wait bool
+	detach := true // as in Docker, but it counts only if it is given
 	return &cli.Command{
 		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files",
 		ArgsUsage: "[STACK] [SERVICE...]",
@@ -30,13 +32,12 @@ With SERVICE it deploys only those services and their dependencies, and leaves t
 Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
 Services are created in the order of depends_on, each when its dependencies meet their conditions.
 Services with pre_start come first, and the others only when those hooks have succeeded.
-The leader carries out the deploy, so Ctrl-C only stops watching. On a terminal the command waits for the outcome.
-Elsewhere it returns when all services have their specs, unless --wait or --detach is given.`,
+The leader carries out the deploy, so Ctrl-C only stops watching. The exit code is 0 only if the deploy has succeeded.`,
 		Flags: append(slices.Concat(o.sourceFlags(), o.fileFlags()),
 			flags.Bool(&o.adopt, "adopt-defaults",
 				"Give a stack from an earlier version today's defaults; with --dry-run, list them"),
 			flags.Bool(&o.build, "build", "Also build the images that a registry has, or that were loaded"),
-			flags.Bool(&detach, "detach,d", "If given, do not wait for hooks, dependencies or tasks"),
+			flags.Bool(&detach, "detach,d", "If given, do not wait for the outcome"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
 			flags.Bool(&o.noBuild, "no-build", "Build nothing, and use the newest builds"),
 			flags.Bool(&o.Prune, "prune", "Delete the services, secrets and configs that are no longer in the files"),
@@ -45,10 +46,10 @@ Elsewhere it returns when all services have their specs, unless --wait or --deta
 				"Give the services new unnamed volumes, filled from their images"),
 			flags.String(&o.Resolve, "resolve-image",
 				`When to pin the digests of images: "always", "changed" or "never"`),
-			flags.Bool(&o.wait, "wait",
-				"Wait for the outcome; if the deploy fails, exit with an error and the last lines"),
+			flags.Bool(&wait, "wait", "Wait for the outcome without a time limit, even without a terminal"),
 			flags.Duration(&o.waitTimeout, "wait-timeout",
-				"How long to watch before exiting with an error; the deploy goes on (default: forever)"),
+				"How long to watch before exiting with an error; the deploy goes on (default: an hour for the "+
+					"tasks, or no limit on a terminal)"),
 			flags.Bool(&o.auth, "with-registry-auth", "Give the nodes your logins for the images' registries"),
 		),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
@@ -71,16 +72,13 @@ Elsewhere it returns when all services have their specs, unless --wait or --deta
 				return command.UsageError(c.Command.HelpName, "invalid option %s for flag --resolve-image: write "+
 					"always, changed or never", o.Resolve)
 			}
-			switch {
-			case o.wait || !detach:
-				o.until = untilOutcome
-			case c.IsSet("detach"):
-				o.until = untilWaiting
-			case p.Attended():
-				o.until = untilOutcome
-			default:
-				o.until = untilApplied
+
+			asksToWait := wait || !detach
+			o.Detach = c.IsSet("detach") && !asksToWait
+			if !asksToWait && !c.IsSet("wait-timeout") && !p.Attended() {
+				o.tasksTimeout = scriptTimeout
 			}
+
 			return Deploy(c.Context, p, node, &o, c.Args().First())
 		}),
 	}

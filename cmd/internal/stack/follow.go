@@ -18,17 +18,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// until says how long a command watches its deploy.
-type until int
-
-const (
-	// untilApplied: all services have their specs, after their dependencies and hooks.
-	untilApplied until = iota
-	// untilWaiting: the deploy has done what it can do at once.
-	untilWaiting
-	// untilOutcome: the deploy has ended.
-	untilOutcome
-)
+// scriptTimeout is how long a script waits for the tasks of a deploy by default. The leader gives up on a service much
+// sooner, but not on a job, which may never end or find a node.
+const scriptTimeout = time.Hour
 
 // longSilence is how long a node may fail to answer before the user is told.
 const longSilence = 5 * time.Second
@@ -76,32 +68,45 @@ type follower struct {
 	// line there.
 	isBrief bool
 	shown   map[string]bool
+	// log chooses the lines without a terminal.
+	log progressLog
 }
 
 // follow prints the progress of a deploy from its first state on, for as long as the options say, and returns its
 // failure. The end of ctx only ends the watching.
 func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, progress progressFunc) error {
-	watch := ctx
+	watch, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
 	if limit := plan.o.waitTimeout; limit > 0 {
 		var cancel context.CancelFunc
-		watch, cancel = context.WithTimeoutCause(ctx, limit, &waitTimeoutError{limit})
+		watch, cancel = context.WithTimeoutCause(watch, limit, &waitTimeoutError{limit})
 		defer cancel()
 	}
-	f := &follower{stackPlan: plan, isBrief: output.IsTerminal(plan.p.Out), shown: map[string]bool{}}
+
+	f := &follower{
+		stackPlan: plan, isBrief: output.IsTerminal(plan.p.Out), shown: map[string]bool{}, log: progressLog{},
+	}
 	f.show(first)
 	progress = askingAgain(progress, func(asked time.Time) {
 		f.noteSilence(asked)
 		_ = plan.node.Close() // only its idle connections, which go to the same manager
 	})
+
 	var took time.Duration
+	var tasksTimer *time.Timer
 	heard := time.Now()
 	for quiet := 0; !f.hasSeenEnough(); quiet++ {
+		if limit := plan.o.tasksTimeout; limit > 0 && f.last.Applied && tasksTimer == nil {
+			tasksTimer = time.AfterFunc(limit, func() { giveUp(&waitTimeoutError{limit}) })
+			defer tasksTimer.Stop()
+		}
+
 		pause := max(asking.Pause(quiet), min(10*took, converge.Poll))
 		if ctxtime.Sleep(watch, pause) != nil {
 			return f.leave(context.Cause(watch))
 		}
 		asked := time.Now()
-		p, err := progress(watch, f.told, plan.o.until == untilOutcome)
+		p, err := progress(watch, f.told, !plan.o.Detach)
 		took = time.Since(asked)
 		switch {
 		case watch.Err() != nil:
@@ -136,19 +141,14 @@ func (f *follower) noteSilence(heard time.Time) {
 // end, so that it can say what runs afterwards.
 func (f *follower) hasSeenEnough() bool {
 	p := f.last
-	switch {
-	case p.Phase == state.PhaseEnded:
-		return true
-	case f.o.until == untilWaiting:
-		return p.Applied || p.Waiting != ""
-	}
-	return f.o.until != untilOutcome && p.Applied && p.Outcome == ""
+	isUnderWay := p.Applied || p.Waiting != ""
+	return p.Phase == state.PhaseEnded || (f.o.Detach && isUnderWay)
 }
 
 func (f *follower) show(p ownapi.DeployProgress) {
 	f.last = p
 	f.told += len(p.Messages)
-	if len(p.Services) > 0 && f.o.until == untilOutcome {
+	if len(p.Services) > 0 && !f.o.Detach {
 		if f.display == nil {
 			f.print(p.Messages)
 			p.Messages = nil
@@ -170,11 +170,15 @@ func (f *follower) show(p ownapi.DeployProgress) {
 // isShown reports whether a service gets a line of progress. On a terminal, one that stays as it is gets a line only
 // from the time when the deploy waits for it.
 func (f *follower) isShown(s ownapi.ServiceProgress) bool {
+	if !f.isBrief {
+		return f.log.isDue(s, time.Now())
+	}
+
 	step := f.stepOf(s.Name)
 	if !s.Ready || step == nil || step.changes() {
 		f.shown[s.Name] = true
 	}
-	return f.shown[s.Name] || !f.isBrief
+	return f.shown[s.Name]
 }
 
 func (f *follower) print(messages []state.DeployMessage) {
@@ -201,22 +205,17 @@ func (f *follower) isHidden(m state.DeployMessage) bool {
 // finish returns the error of a deploy that has gone wrong, or prints where its sites are.
 func (f *follower) finish(ctx context.Context) error {
 	p := f.last
-	if p.Outcome == state.DeployFailed {
-		return f.report(p)
-	}
-	for _, s := range p.Stayed {
-		fmt.Fprintf(f.p.Err, "warning: service %s differs from the files: %s\n", s.Name, s.Why)
-	}
-	if p.Outcome == state.DeploySuperseded {
-		return f.report(p)
-	}
 	switch {
+	case p.Outcome == state.DeployFailed:
+		return f.report(p)
+	case p.Outcome == state.DeploySuperseded:
+		return errors.Join(f.report(p), differences(p))
+	case len(p.Stayed) > 0:
+		return &command.IncompleteError{Err: differences(p), Remaining: "Deploy again to apply the files."}
 	case !p.Applied:
 		fmt.Fprintln(f.p.Out, f.goesOn())
-	case f.o.until == untilApplied && p.Phase != state.PhaseEnded && f.changesServices():
-		fmt.Fprintf(f.p.Err, "note: deploy %d is not finished, and can still fail: with --wait, the exit code tells "+
-			"its outcome\n", p.Number)
 	}
+
 	prunesAfterSuccess := f.safe && f.restores == nil && len(f.removed) > 0
 	if prunesAfterSuccess && p.Phase != state.PhaseEnded {
 		fmt.Fprintln(f.p.Err, "note: --prune removes the remaining services when the deploy has succeeded")
@@ -264,11 +263,7 @@ func (f *follower) leave(cause error) error {
 			Err: fmt.Errorf("%w: %s (see `meshswarm stack ps %s`)", cause, awaited(p), f.stack.Name)}
 	}
 	fmt.Fprintln(f.p.Out, remaining)
-	// A script must not take an unknown outcome for a success.
-	if f.o.wait || f.restores != nil || !f.p.Attended() {
-		return &command.StatusError{Code: 1, Err: cause}
-	}
-	return nil
+	return &command.StatusError{Code: 1, Err: cause} // an unknown outcome is no success
 }
 
 // awaited says what a deploy is waiting for.

@@ -82,3 +82,12 @@ func (plan *stackPlan) canRollBack() bool {
 		return deploy.Worked(&d)
 	})
 }
+
+// differences returns an error that names the services which a deploy has left different from its files, or nil.
+func differences(p ownapi.DeployProgress) error {
+	var all []error
+	for _, s := range p.Stayed {
+		all = append(all, fmt.Errorf("service %s differs from the files: %s", s.Name, s.Why))
+	}
+	return errors.Join(all...)
+}

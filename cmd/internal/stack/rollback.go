@@ -31,14 +31,14 @@ const snapshotTimeout = 10 * time.Second
 
 func rollbackCommand(p *command.Program) *cli.Command {
 	var o Options
-	var force, detach bool
+	var force bool
 	return &cli.Command{
 		Name: "rollback", Usage: "Roll a stack back to an earlier deploy", ArgsUsage: "STACK [DEPLOY]",
 		Description: "Without a number from `stack history` it uses the last successful deploy before the newest " +
 			"one.\n" +
 			"It runs no hooks, and leaves volumes and their mounts as they are.",
 		Flags: []cli.Flag{
-			flags.Bool(&detach, "detach,d", "Do not wait until the tasks run"),
+			flags.Bool(&o.Detach, "detach,d", "Do not wait until the tasks run"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
 			flags.Bool(&force, "force,f", "Do not ask if a protection is lost, or an image seems to be gone"),
 			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
@@ -51,10 +51,6 @@ func rollbackCommand(p *command.Program) *cli.Command {
 			name, err := checkStackName(c.Args().First())
 			if err != nil {
 				return err
-			}
-			o.until = untilOutcome
-			if detach {
-				o.until = untilWaiting
 			}
 			plan := newPlan(p, node, &compose.Stack{Name: name}, &o)
 			if plan.history, plan.have, err = readDeploys(c.Context, node, name); err != nil {

@@ -197,13 +197,17 @@ type Options struct {
 	// OnLoaded, unless it is nil, gets the stack's name once Deploy has read the files.
 	OnLoaded func(name string)
 
-	auth, Prune, wait, Quiet bool
-	until                    until
-	waitTimeout              time.Duration
-	build, DryRun            bool
-	noBuild                  bool
-	renewUnnamed, adopt      bool
-	Resolve                  string
+	// Detach is set if the command returns once the deploy has done what it can do at once.
+	Detach bool
+	// waitTimeout limits the watching of the whole deploy, and tasksTimeout that of its tasks, from when all services
+	// have their specs. Zero is no limit.
+	waitTimeout, tasksTimeout time.Duration
+
+	auth, Prune, Quiet  bool
+	build, DryRun       bool
+	noBuild             bool
+	renewUnnamed, adopt bool
+	Resolve             string
 	// origin is state.Deploy.Origin, once the files are read.
 	origin string
 	projectFiles

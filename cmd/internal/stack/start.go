@@ -58,9 +58,8 @@ func (w *switching) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range starts.givenUp {
-		fmt.Fprintf(w.p.Err, "warning: service %s had failed before, and its restart policy does not try again: "+
-			"`meshswarm service update --force %[1]s` does\n", name)
+	if err := starts.leftFailed(); err != nil {
+		return &command.IncompleteError{Err: err, Remaining: "The stack's other services are running."}
 	}
 	if !w.quiet {
 		fmt.Fprintf(w.p.Out, "Stack %s is running.\n", w.stack)
@@ -96,6 +95,16 @@ func newStartWatch(tasks []swarm.Task) *startWatch {
 		w.earlier[t.ID] = true
 	}
 	return w
+}
+
+// leftFailed returns an error that names the services which the start has not brought back, or nil.
+func (w *startWatch) leftFailed() error {
+	var all []error
+	for _, name := range w.givenUp {
+		all = append(all, fmt.Errorf("service %s had failed before, and its restart policy does not try again: "+
+			"`meshswarm service restart %[1]s` does", name))
+	}
+	return errors.Join(all...)
 }
 
 func hasFailed(t swarm.Task) bool {
@@ -173,7 +182,8 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 	switch {
 	case wanted == 0 && newest.Status.State == swarm.TaskStateComplete, w.hasExited(s, tasks):
 		return progress{text: "has completed", done: true}
-	case wanted == 0 && hasFailed(newest) && newest.DesiredState == swarm.TaskStateShutdown:
+	case wanted == 0 && hasFailed(newest) && newest.DesiredState == swarm.TaskStateShutdown,
+		running == wanted && isStable && lacksFailedReplica(s, tasks, wanted):
 		if !slices.Contains(w.givenUp, s.Spec.Name) {
 			w.givenUp = append(w.givenUp, s.Spec.Name)
 		}
@@ -185,6 +195,17 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 	}
 	return progress{text: fmt.Sprintf("%d out of %d tasks, %s", running, wanted, why),
 		done: running == wanted && isStable}
+}
+
+// lacksFailedReplica reports whether a service wants fewer tasks than it has replicas, because one has failed for good.
+func lacksFailedReplica(s *swarm.Service, tasks []swarm.Task, wanted int) bool {
+	replicas := command.ValueOf(command.ValueOf(s.Spec.Mode.Replicated).Replicas)
+	return wanted < int(replicas) && slices.ContainsFunc(tasks, func(t swarm.Task) bool {
+		isReplaced := slices.ContainsFunc(tasks, func(o swarm.Task) bool {
+			return o.Slot == t.Slot && o.CreatedAt.After(t.CreatedAt)
+		})
+		return hasFailed(t) && t.DesiredState == swarm.TaskStateShutdown && !state.IsHook(&t) && !isReplaced
+	})
 }
 
 // hasExited reports whether a new task has exited with code 0, in a service for which that is no failure.

@@ -77,3 +77,18 @@ func TestStartWatch(t *testing.T) {
 		}
 	}
 }
+
+func TestStartLeavesAReplicaFailed(t *testing.T) {
+	for replicas, wantsError := range map[uint64]bool{1: false, 2: true} {
+		s := &swarm.Service{}
+		s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: &replicas}
+		tasks := tasksIn("shutdown/failed running/running")
+		tasks[0].Slot, tasks[1].Slot = 2, 1
+
+		w := newStartWatch(tasks)
+		p := w.progress(s, tasks, time.Now())
+		if err := w.leftFailed(); !p.done || (err != nil) != wantsError {
+			t.Errorf("with %d replicas: %+v and %v, want an error: %t", replicas, p, err, wantsError)
+		}
+	}
+}

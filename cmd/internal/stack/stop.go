@@ -180,6 +180,10 @@ func (w *switching) watch(ctx context.Context, verb string,
 		} else if err != nil {
 			return err
 		}
+		if len(services) == 0 {
+			return fmt.Errorf("stack %s has been removed meanwhile", w.stack)
+		}
+
 		heard = time.Now()
 		left = nil
 		for _, s := range services {
