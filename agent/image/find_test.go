@@ -115,6 +115,21 @@ func TestTagMeansNewest(t *testing.T) {
 	}
 }
 
+// A deploy builds again what `docker compose build` has made on a manager, and not what a user has loaded.
+func TestDescribeImageOfEngine(t *testing.T) {
+	t.Parallel()
+	w, n := newWorld(t, 1, 0)
+	n[0].make(t, "built", minute(1), "built:1")
+	w.record("n0", state.ImageLoaded, n[0].make(t, "loaded", minute(1), "loaded:1"), minute(1), "loaded:1")
+
+	for tag, want := range map[string]bool{"built:1": true, "loaded:1": false} {
+		d, err := n[0].Describe(t.Context(), tag)
+		if got := d.Descriptor.Annotations[ownapi.AnnotationOfEngine] != ""; err != nil || got != want {
+			t.Errorf("%s counts as made on the engine: %t, %v, want %t", tag, got, err, want)
+		}
+	}
+}
+
 // A tag never falls back to an older image because the newest is out of reach.
 func TestNewestOutOfReach(t *testing.T) {
 	t.Parallel()

@@ -93,7 +93,8 @@ func LookUpInSwarm(ctx context.Context, node *client.Client, name string) *Tag {
 // only if the manager has that image.
 func knownToLastRelease(ctx context.Context, node *client.Client, name string) *registry.DistributionInspect {
 	t := Tag{Name: name}
-	if t.Found, t.Err = node.DistributionInspect(ctx, name, ""); t.Err != nil {
+	t.Found, t.Err = node.DistributionInspect(ctx, name, "")
+	if t.Err != nil {
 		return nil
 	}
 	if t.IsConfirmed() {

@@ -167,7 +167,7 @@ func TestImageOfService(t *testing.T) {
 			web: "build: app", m: &imageManager{inSwarm: "b", origin: "built"}, want: "s-web:latest@" + digestOf("b"),
 		},
 		"a misspelled Dockerfile": {
-			web: "build: {dockerfile: Dockerfil}", m: &imageManager{runs: builtAlone}, want: "read the Dockerfile",
+			web: "build: {dockerfile: Dockerfil}", m: &imageManager{runs: builtAlone}, want: "add --no-build",
 		},
 
 		"a public project":       {web: both, m: &imageManager{inRegistry: "c"}, want: pinned("c")},
