@@ -221,7 +221,10 @@ func (l *Ledger) DataPaths(ctx context.Context) ([]state.DataPath, error) {
 		delete(entries, p.Volume)
 	}
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		if e := entries[name]; e.Path.Kind == state.PathKept && !e.Restorable && len(paths) < state.MaxVolumes {
+		// Only its path ties a global service's volume to its set, which would otherwise end with its snapshots.
+		e := entries[name]
+		isReported := !e.Restorable || e.Path.Slot == 0
+		if e.Path.Kind == state.PathKept && isReported && len(paths) < state.MaxVolumes {
 			paths = append(paths, e.Path)
 		}
 	}

@@ -258,3 +258,23 @@ func TestPruneWithoutALeader(t *testing.T) {
 		t.Errorf("Needed() = %q, %v, want %q", got, err, want)
 	}
 }
+
+// The volume counts as missing, so that it can be restored. Its path stays, or the leader would end its set.
+func TestLedgerKeepsPathOfGlobalService(t *testing.T) {
+	l := newLedgerTest(t)
+	l.engine.paths[0].Slot = 0
+	l.reported()
+
+	copies := []state.VolumeCopy{{Node: state.OffSite, Snapshot: "one"}}
+	l.assigned.VolumeSets = map[string]state.VolumeSet{
+		"set": {Holder: "self", InPlace: true, Volumes: []string{keptName}, Copies: copies},
+	}
+	l.engine.lose(keptName)
+
+	if volumes, err := l.DataVolumes(t.Context()); err != nil || len(volumes) != 1 {
+		t.Errorf("DataVolumes() = %v, %v, want only the named volume", volumes, err)
+	}
+	if paths, err := l.DataPaths(t.Context()); err != nil || len(paths) != 1 {
+		t.Errorf("DataPaths() = %v, %v, want the path of %s", paths, err, keptName)
+	}
+}
