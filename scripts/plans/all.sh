@@ -35,6 +35,12 @@ seeds() {
   gotest -run '^TestSeeds$' ./agent/internal/swarmtest -args -seeds $count
 }
 
+data_seeds() {
+  local count=30
+  [ "$plan" != long ] || count=200
+  gotest -run '^TestDataSeeds$' ./agent/internal/swarmtest -args -seeds $count
+}
+
 # These run on Debian 13: the quick start and the conformance suite with its engines, and the command for Windows.
 trixie='^TestTrixie'
 
@@ -59,6 +65,7 @@ export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
   stage modules other_modules
   stage fuzz fuzz
   stage seeds seeds
+  stage data-seeds data_seeds
 ) &
 stage rootless-builtin scripts/test-rootless.sh builtin -json
 wait $!

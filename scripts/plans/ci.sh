@@ -23,7 +23,7 @@ mapfile -t raced < <(without "${areas[@]}" "${commands[@]}" ./integration/sim | 
 compile_raced() { [ ${#raced[@]} = 0 ] || CGO_ENABLED=1 scripts/idle.sh go list -race -test -export "${raced[@]}"; }
 
 # These take long with the race detector, and other tests of their packages run the same code.
-slow_when_raced='^Test(DeployModel|LargeDeploy|ReleasedData|Seeds)$'
+slow_when_raced='^Test(DataSeeds|DeployModel|LargeDeploy|ReleasedData|Seeds)$'
 
 race_changed() {
   [ ${#raced[@]} != 0 ] || { echo "no package has changed" && return; }

@@ -9,8 +9,9 @@
 //		s.AwaitRest()
 //	})
 //
-// Each node runs the product's manager, API, deploys, session, worker, volumes and statistics, over real TLS and with
-// a real Raft log (agent.go). Three things are stand-ins, and each has a Fault that makes it slow, stalled or cut:
+// Each node runs the product's manager, API, deploys, session, worker, volumes, backups and statistics, over real TLS
+// and with a real Raft log (agent.go). Three things are stand-ins, and each has a Fault that makes it slow, stalled or
+// cut:
 //
 //	network.go, conn.go  TCP between the machines and between their mesh addresses
 //	engine*.go           containers, which do what their arguments say, and write to their mounts (mounts.go)

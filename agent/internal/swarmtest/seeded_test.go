@@ -18,8 +18,8 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "the first seed of TestSeeds")
-	seeds     = flag.Uint64("seeds", 3, "how many seeds TestSeeds runs")
+	firstSeed = flag.Uint64("seed", 1, "the first seed of TestSeeds and TestDataSeeds")
+	seeds     = flag.Uint64("seeds", 3, "how many seeds each of them runs")
 )
 
 const (
@@ -36,7 +36,7 @@ func TestSeeds(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			Run(t, Size{Managers: 3, Workers: 2}, func(s *Swarm) {
-				s.Notef("go test ./agent/internal/swarmtest -run Seeds -count 10 -args -seed %d -seeds 1", seed)
+				s.Notef("go test ./agent/internal/swarmtest -run TestSeeds -count 10 -args -seed %d -seeds 1", seed)
 				(&story{Swarm: s, rand: rand.New(rand.NewPCG(seed, 0))}).run()
 			})
 		})
