@@ -47,9 +47,13 @@ services:
 volumes: {parent: , beside: , redis: }
 `
 
-const mariaImage = `FROM ` + images.Applications + `
+// withShellTools begins the other images.
+const withShellTools = `FROM ` + images.Applications + `
+RUN ["busybox", "--install", "-s", "/bin"]`
+
+const mariaImage = withShellTools + `
 VOLUME /var/lib/mysql
-COPY maria-entrypoint /entrypoint
+COPY --chmod=644 maria-entrypoint /entrypoint
 ENTRYPOINT ["sh", "/entrypoint"]
 `
 
@@ -64,12 +68,12 @@ fi
 exec mariadbd $options --skip-grant-tables
 `
 
-const redisImage = `FROM ` + images.Applications + `
+const redisImage = withShellTools + `
 VOLUME /data
 WORKDIR /data
 `
 
-const siteImage = `FROM ` + images.Applications + `
+const siteImage = withShellTools + `
 VOLUME /tmp
 STOPSIGNAL SIGKILL
 CMD ["sh", "-c", "echo page >/tmp/cached; exec sleep 1d"]
@@ -150,10 +154,14 @@ func (l everyKindLab) buildImages(t *testing.T) {
 		server = images.NewestPostgres
 	}
 	l.LoadArchive(t, lab.EngineHost(t), server)
-	lab.ImportImage(t, l.Socket(1), images.Applications)
+
+	builder := images.Builder{Dir: "bin/images", Source: ".", Out: t.Output()}
+	if err := builder.Ensure(t.Context(), lab.Connect(t, l.Socket(1)), images.Applications); err != nil {
+		t.Fatal(err)
+	}
 
 	postgres := func(data, volume string) string {
-		return fmt.Sprintf(officialPostgres, server, data, volume) + "COPY password /password\n"
+		return fmt.Sprintf(officialPostgres, server, data, volume) + "COPY --chmod=644 password /password\n"
 	}
 	l.write(t, map[string]string{
 		"image/entrypoint": officialEntrypoint, "image/password": "example", "image/maria-entrypoint": mariaEntrypoint,
