@@ -52,6 +52,7 @@ const withShellTools = `FROM ` + images.Applications + `
 RUN ["busybox", "--install", "-s", "/bin"]`
 
 const mariaImage = withShellTools + `
+RUN echo mysql:x:998:998::/:/bin/false >>/etc/passwd && echo mysql:x:998: >>/etc/group
 VOLUME /var/lib/mysql
 COPY --chmod=644 maria-entrypoint /entrypoint
 ENTRYPOINT ["sh", "/entrypoint"]
