@@ -174,11 +174,20 @@ func (cs *containers) publisher(ctx context.Context, protocol string, port uint1
 
 // runningUser returns the name of a running or paused container that mounts the volume with this engine name, or "".
 func (cs *containers) runningUser(ctx context.Context, name string) (string, error) {
+	return cs.runningWith(ctx, func(m container.MountPoint) bool { return m.Name == name })
+}
+
+// runningWriter is runningUser without readers, such as the container that follows a database's WAL.
+func (cs *containers) runningWriter(ctx context.Context, name string) (string, error) {
+	return cs.runningWith(ctx, func(m container.MountPoint) bool { return m.Name == name && m.RW })
+}
+
+func (cs *containers) runningWith(ctx context.Context, matches func(container.MountPoint) bool) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	list, err := cs.engine.api.ContainerList(ctx, container.ListOptions{})
 	for _, c := range list {
-		if slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Name == name }) {
+		if slices.ContainsFunc(c.Mounts, matches) {
 			return cmp.Or(strings.TrimPrefix(strings.Join(c.Names, ", "), "/"), c.ID), nil
 		}
 	}

@@ -211,7 +211,7 @@ func (tv *taskVolumes) listImage(ctx context.Context, at string) (files seed.Fil
 	return files, cmp.Or(wrap("read "+at, err), tv.containers.remove(ctx, made.ID))
 }
 
-// awaitKept returns a temporary error while another container is running with one of the kept volumes in mounts. If the
+// awaitKept returns a temporary error while another container can write to one of the kept volumes in mounts. If the
 // service shares its volumes, a kept volume that it mounts by name is exempt.
 func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoint) error {
 	var shared []string
@@ -222,7 +222,7 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 		if !state.IsKept(m.Name) || slices.Contains(shared, m.Name) {
 			continue
 		}
-		user, err := c.containers.runningUser(ctx, m.Name)
+		user, err := c.containers.runningWriter(ctx, m.Name)
 		if err != nil {
 			return task.Temporary(err)
 		}

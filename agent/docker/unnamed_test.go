@@ -55,6 +55,28 @@ func TestSiteStopsFirstOnce(t *testing.T) {
 	}
 }
 
+// The reader stands for the container that follows a database's WAL, which outlives the database's tasks.
+func TestReaderHoldsNoTaskBack(t *testing.T) {
+	t.Parallel()
+	s := newStage(t, keepsAll())
+
+	old := s.start(s.image("1", "/data"), "run")
+	old.do("write", "/data/db", "row")
+	kept, err := s.e.UnnamedVolumes(t.Context(), old.id)
+	s.must(err)
+	old.stop()
+
+	s.start(func(at *state.AssignedTask) {
+		s.image("1", "/data")(at)
+		at.Task.Hook = true
+		at.Spec.ContainerSpec.Mounts = []mount.Mount{
+			{Type: mount.TypeVolume, Source: kept[0], Target: "/data", ReadOnly: true},
+		}
+	}, "run")
+
+	s.start(s.image("1", "/data"), "run").do("expect", "/data/db", "row")
+}
+
 // shielded mounts the project at /srv, and an unnamed volume below it.
 func (s *stage) shielded(target string) func(*state.AssignedTask) {
 	return func(at *state.AssignedTask) {

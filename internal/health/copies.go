@@ -96,6 +96,10 @@ func (c *setCheck) holder() {
 		return
 	}
 	if s := c.node(c.Holder).Status.State; s == "" || s == swarm.NodeStateDown {
+		if c.Caches { // their tasks go on without them
+			return
+		}
+
 		severity, command := Error, "meshswarm volume restore "+c.Ref()
 		text := "is on " + c.name(c.Holder) + ", which is lost"
 		if c.InPlace {

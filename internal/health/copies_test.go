@@ -142,6 +142,17 @@ func TestCopyProblems(t *testing.T) {
 	}
 }
 
+func TestLostCacheIsNoProblem(t *testing.T) {
+	s := &state.VolumeSet{
+		Volumes: []string{"tmp"}, Users: []state.VolumeUser{{Service: "web"}}, Holder: "gone",
+		Unnamed: true, BackupOnly: true, Caches: true, Policy: state.BackupPolicy(nil),
+	}
+
+	if got := copyProblems(nil, []*state.VolumeSet{s}, now); len(got) > 0 {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestOldSnapshotIsNoProblem(t *testing.T) {
 	nodes := []swarm.Node{{ID: "a", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}}
 	for name, change := range map[string]func(*state.VolumeSet){
