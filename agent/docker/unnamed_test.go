@@ -57,7 +57,6 @@ func TestSiteStopsFirstOnce(t *testing.T) {
 
 // The reader stands for the container that follows a database's WAL, which outlives the database's tasks.
 func TestReaderHoldsNoTaskBack(t *testing.T) {
-	t.Parallel()
 	s := newStage(t, keepsAll())
 
 	old := s.start(s.image("1", "/data"), "run")
