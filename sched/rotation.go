@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -72,7 +74,7 @@ func (r rotations) look(ctx context.Context, v state.View) (busy bool, err error
 			case line.Rotation != nil:
 				ops = r.finishRotation(v, c)
 			case line.Successor != "":
-				ops = retire(v, c)
+				ops = append(rememberEarlier(v, c), retire(v, c)...)
 			default:
 				continue
 			}
@@ -109,7 +111,7 @@ func (r rotations) finishRotation(v state.View, c state.Content) []state.Op {
 	if pending {
 		return nil
 	}
-	return r.end(c)
+	return append(r.end(c), state.ForgetRotated(v, c)...)
 }
 
 // end ends a rotation without further changes.
@@ -164,6 +166,7 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 	a.Name = line.Name
 	*line = state.Lineage{}
 	ops = append(ops, state.Op{Action: state.Update, Object: old, Expected: o.Head().Modified, SpecChange: true})
+	ops = append(ops, state.ForgetRotated(v, old)...)
 	if k == state.KindSecret {
 		ops = append(ops, state.ExchangeVolumeSecret(v, c.Key(), from)...)
 	}
@@ -220,6 +223,23 @@ func (r rotations) restore(
 		{Action: state.Update, Object: s, Expected: old.Modified, SpecChange: true},
 		{Action: state.Create, Object: s.Revision()},
 	}
+}
+
+// rememberEarlier records the content of a version that was retired before the swarm kept such records, unless a later
+// version has brought that content back.
+func rememberEarlier(v state.View, c state.Content) []state.Op {
+	if !feature.RotatedContents.At(v.Level()) || v.Cluster() == nil || v.Cluster().Rotated.IsFull() {
+		return nil
+	}
+
+	isBack := slices.ContainsFunc(v.Contents(c.Kind()), func(o state.Content) bool {
+		isLiveVersion := o.Line().Successor == "" && state.NameOfContent(o) == state.NameOfContent(c)
+		return isLiveVersion && bytes.Equal(state.ContentData(o), state.ContentData(c))
+	})
+	if isBack {
+		return nil
+	}
+	return state.RememberRotated(v, c)
 }
 
 // retire deletes a version that has a successor, if no service needs it, not even for a rollback.

@@ -96,8 +96,37 @@ func TestRotate(t *testing.T) {
 		swarm.ServiceUpdateOptions{Rollback: "previous"}); err != nil {
 		t.Errorf("roll back to the old version: %v", err)
 	}
-	rotate("secrets/pw", "three", "is being rotated")
-	rotate("secrets/"+first.ID, "three", "is an old version of pw: rotate that")
+	// The first rotation has not ended, web is back at the first version, and that version is named.
+	rotate("secrets/"+first.ID, "three", web)
+	v = fc.store.View()
+	third := v.SecretByName("pw")
+	if string(third.Spec.Data) != "three" || third.Rotation.From != first.ID || v.Secret(next.ID).Rotation != nil {
+		t.Errorf("the third version: %+v", third)
+	}
+	for _, id := range []string{web, sums} {
+		if !state.Uses(&v.Service(id).Spec, state.KindSecret, third.ID) {
+			t.Errorf("service %s does not get the third version", v.Service(id).Spec.Name)
+		}
+	}
+
+	cluster := v.Cluster().Clone()
+	cluster.Level = state.Level
+	fc.apply(t, state.Op{Action: state.Update, Object: cluster, Expected: cluster.Modified})
+	token := swarm.Annotations{Name: "token", Labels: map[string]string{state.LabelStack: "shop"}}
+	if _, err := c.SecretCreate(ctx, swarm.SecretSpec{Annotations: token, Data: []byte("leaked")}); err != nil {
+		t.Fatal(err)
+	}
+	rotate("secrets/token", "new", `"Services":[]`)
+	wasRotated := func(stack, data string) string {
+		_, _, text := raw(t, socketOf(c), "POST", "/meshswarm/stacks/"+stack+"/rotated?kind=secret&of=token", data)
+		return text
+	}
+	for _, q := range []struct{ stack, data, want string }{{"shop", "leaked", "true"}, {"shop", "new", "false"},
+		{"other", "leaked", "false"}} {
+		if got := wasRotated(q.stack, q.data); !strings.Contains(got, q.want) {
+			t.Errorf("content %q in stack %s: %s, want %s", q.data, q.stack, got, q.want)
+		}
+	}
 	rotate("secrets/nope", "three", "not found")
 	rotate("configs/pw", "three", "config pw not found")
 	if _, err := c.ConfigCreate(ctx, configSpec("big", strings.Repeat("x", state.MaxConfig-1))); err != nil {

@@ -120,6 +120,7 @@ func deployerStackRules() map[string]deployerRule {
 		"DELETE " + ownapi.PathDeploys:     ofStack,
 		"POST " + ownapi.PathStopStack:     {ofStack: true, params: "force"},
 		"POST " + ownapi.PathStartStack:    ofStack,
+		"POST " + ownapi.PathRotated:       {ofStack: true, params: "kind of"},
 
 		"GET " + ownapi.PathStackVolumes:    ofStack,
 		"POST " + ownapi.PathDiscardVolumes: ofStack,

@@ -9,6 +9,7 @@ var table = []*Feature{
 	Generations,
 	InPlaceBackups,
 	UnnamedCopies,
+	RotatedContents,
 	InheritedHostnames,
 	UpdateSnapshots,
 }
@@ -20,6 +21,9 @@ var InPlaceBackups = &Feature{
 
 // InheritedHostnames let a task with data have the host name of the task before it.
 var InheritedHostnames = &Feature{level: 7, name: "a host name that outlasts its task"}
+
+// RotatedContents lets the swarm remember the contents that rotations have replaced, after their versions are gone.
+var RotatedContents = &Feature{level: 7, name: "a record of rotated secrets"}
 
 // UnnamedCopies lets unnamed volumes join the volume sets of named ones, and so have copies and a failover.
 var UnnamedCopies = &Feature{level: 7, name: "a copy of unnamed volumes", instead: "mount a named volume"}

@@ -90,6 +90,8 @@ type Cluster struct {
 	LostVolumes []LostVolume `json:"LostVolumes,omitempty"`
 	// KeptHostnames are those of places whose tasks were removed, the oldest first, at most MaxKeptHostnames.
 	KeptHostnames []KeptHostname `json:"KeptHostnames,omitempty"`
+	// Rotated is nil until a secret or config has been rotated.
+	Rotated *Rotated `json:"Rotated,omitempty"`
 	// Access is nil while the swarm has no users.
 	Access *Access `json:"Access,omitempty"`
 	// Webhooks are the receivers of notifications, at most MaxWebhooks.

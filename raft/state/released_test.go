@@ -16,6 +16,7 @@ import (
 // A release empties the table.
 var unreleased = map[string]string{
 	"cluster KeptHostnames": "sched records names only with feature.InheritedHostnames",
+	"cluster Rotated":       "control and sched record contents only with feature.RotatedContents",
 	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
 	"node MachinePaths":     "agent/dispatch stores the report only with feature.InPlaceBackups",
 	"volumeset Caches":      "sched/volumeset sets it only with feature.UnnamedCopies",

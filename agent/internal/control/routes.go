@@ -87,6 +87,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathTakeOver, http.StatusOK, request.takeOver)
 	add(http.MethodDelete, ownapi.PathBackups, http.StatusNoContent, request.stopBackups)
 	add(http.MethodPost, ownapi.PathCompareSecret, http.StatusOK, request.compareSecret)
+	add(http.MethodPost, ownapi.PathRotated, http.StatusOK, request.wasRotated)
 	add(http.MethodPost, ownapi.PathRotateSecret, http.StatusOK, request.rotateSecret)
 	add(http.MethodPost, ownapi.PathRotateConfig, http.StatusOK, request.rotateConfig)
 	add(http.MethodPost, ownapi.PathShareNetwork, http.StatusNoContent, request.shareNetwork)

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/containerd/errdefs"
-	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -46,59 +44,42 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 			if err != nil {
 				return err
 			}
-			name := versionInUse(c.Context, node, k, c.Args().First())
-			if name != c.Args().First() {
-				fmt.Fprintf(p.Err, "note: the stack's services use %s %s as %s, which is rotated\n", k.Name,
-					c.Args().First(), name)
+
+			names := []string{c.Args().First()}
+			isVersioned := hasVersions(c.Context, node, k, names[0])
+			if isVersioned {
+				if names, err = versionsToRotate(c.Context, node, k, names[0]); err != nil {
+					return err
+				}
 			}
-			return rotate(c.Context, p, node, k, name, data, detach, quiet)
+
+			for _, name := range names {
+				made, err := ownapi.New(node).Rotate(c.Context, state.Kind(k.Name), name, data)
+				if err != nil {
+					return err
+				}
+				fmt.Fprintln(p.Out, made.ID)
+				if detach {
+					continue
+				}
+
+				err = awaitRotation(c.Context, p, node, k, name, made, quiet)
+				if err == nil && (isVersioned || len(made.Services) > 0) {
+					err = checkArrived(c.Context, node, k, made.ID)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
 		},
 	}
 }
 
-// versionInUse resolves the name of a secret or config to the version that services use in its place, which a deploy
-// has created. If there is none, or the lists cannot be read, it returns the name itself.
-func versionInUse(ctx context.Context, node *client.Client, k *Kind, name string) string {
-	versions, _ := k.List(ctx, node, filters.NewArgs(filters.Arg("label", state.LabelVersionOf+"="+name)))
-	if len(versions) == 0 {
-		return name
-	}
-	services, _ := node.ServiceList(ctx, swarm.ServiceListOptions{})
-	var used []string
-	for _, s := range services {
-		used = append(used, k.NamesIn(&s.Spec)...)
-	}
-	for _, v := range versions {
-		if slices.Contains(used, v.Spec.Name) && !slices.Contains(used, name) {
-			return v.Spec.Name
-		}
-	}
-	return name
-}
-
-// NamesIn returns the names of the objects of this kind that a service uses.
-func (k *Kind) NamesIn(s *swarm.ServiceSpec) (names []string) {
-	if k.Name == Secrets.Name {
-		return state.SecretNames(s)
-	}
-	for _, r := range command.ValueOf(s.TaskTemplate.ContainerSpec).Configs {
-		names = append(names, r.ConfigName)
-	}
-	return names
-}
-
-// rotate replaces the content, and unless detach is set, waits for the services' updates. If one fails, it waits until
-// the swarm has restored the old content, and returns an error.
-func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kind, name string, data []byte, detach,
-	quiet bool) error {
-	made, err := ownapi.New(node).Rotate(ctx, state.Kind(k.Name), name, data)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintln(p.Out, made.ID)
-	if detach {
-		return nil
-	}
+// awaitRotation waits for the services' updates. If one fails, it waits until the swarm has restored the old content,
+// and returns an error.
+func awaitRotation(ctx context.Context, p *command.Program, node *client.Client, k *Kind, name string,
+	made ownapi.RotateResponse, quiet bool) error {
 	var failed error
 	for _, id := range made.Services {
 		service, _, err := node.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -47,16 +48,21 @@ func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, externa
 		return nil
 	}
 	known := versions(list, want.Name)
+	if isPlanned, err := plan.planRotated(ctx, k, known, want); err != nil || isPlanned {
+		return err
+	}
+
+	// The present version comes first, because a retired one may have the same content.
+	if present, exists := plan.presentVersion(known); exists {
+		known = slices.DeleteFunc(known, func(c swarm.Secret) bool { return c.ID == present.ID })
+		known = slices.Insert(known, 0, present)
+	}
 	for _, have := range known {
 		same, err := k.same(ctx, plan.node, have, want.Data)
 		if err != nil {
 			return fmt.Errorf("%s %s: %w", k.Name, have.Spec.Name, err)
 		}
-		sameTemplating := command.DriverName(have.Spec.Templating) == command.DriverName(want.Templating)
-		sameDriver := command.DriverName(have.Spec.Driver) == command.DriverName(want.Driver)
-		if same && sameTemplating && sameDriver {
-			plan.current[key] = have.Spec.Name
-			plan.ids[k.Name+" "+have.Spec.Name] = have.ID
+		if same && sameDrivers(have.Spec, want) {
 			plan.keepContent(k, have, want)
 			return nil
 		}
@@ -83,6 +89,11 @@ func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, externa
 	return nil
 }
 
+func sameDrivers(a, b swarm.SecretSpec) bool {
+	return command.DriverName(a.Templating) == command.DriverName(b.Templating) &&
+		command.DriverName(a.Driver) == command.DriverName(b.Driver)
+}
+
 // createContent creates a secret or config, unless another deploy of the stack has just created the same one.
 func (plan *stackPlan) createContent(ctx context.Context, k *stackContent, want swarm.SecretSpec) (id string, _ error) {
 	id, refusal := k.Create(ctx, plan.node, want)
@@ -105,6 +116,9 @@ func (plan *stackPlan) createContent(ctx context.Context, k *stackContent, want 
 
 // keepContent keeps a version, and updates only its labels.
 func (plan *stackPlan) keepContent(k *stackContent, have swarm.Secret, want swarm.SecretSpec) {
+	plan.current[k.Name+" "+want.Name] = have.Spec.Name
+	plan.ids[k.Name+" "+have.Spec.Name] = have.ID
+
 	if base := have.Spec.Labels[state.LabelVersionOf]; base != "" {
 		want.Labels = withLabel(want.Labels, state.LabelVersionOf, base)
 	}

@@ -239,7 +239,7 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			list.Volumes = append(list.Volumes, v)
 		}
 		answer(list)
-	case "GET/meshswarm/stats", "POST/meshswarm/dry-run":
+	case "GET/meshswarm/stats", "POST/meshswarm/dry-run", "POST/meshswarm/stacks/shop/rotated":
 		answer(struct{}{})
 	case "POST/meshswarm/stacks/shop/submit":
 		var request ownapi.DeployRequest
