@@ -178,7 +178,7 @@ func (l *load) privileges(service string, list []string) (*swarm.Privileges, err
 				return out, err
 			}
 		case "systempaths", "writable-cgroups":
-			l.noteAbout([]string{"services", service, "security_opt"},
+			l.noteUnmet([]string{"services", service, "security_opt"},
 				"security_opt: %s has no effect in a swarm: the containers run without this permission", option)
 		default:
 			return out, fmt.Errorf("security_opt: %s is unknown: write no-new-privileges, seccomp, apparmor or label",
@@ -246,10 +246,6 @@ const shm = "/dev/shm"
 func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 	out := make([]mount.Mount, 0, len(s.Volumes))
 	taken := map[string]bool{}
-	if s.Extensions[mountKey] != nil {
-		l.errorAbout([]string{"services", name, mountKey}, "%s belongs in a mount: write `- {type: bind, source: "+
-			"PATH, target: PATH, %[1]s: volume}` under volumes", mountKey)
-	}
 	for _, v := range s.Volumes {
 		m, err := l.mount(v)
 		m.Target += l.sources.trailingSlash(name, v.Target)

@@ -40,11 +40,7 @@ func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]s
 	backsUpAll = labels[state.LabelVolumeBackup] == "true"
 	_, labeled := labels[state.LabelVolumeBackup]
 	at := []string{"services", name, backupKey}
-	isStray := s.Deploy != nil && s.Deploy.Extensions[backupKey] != nil
 	switch value := s.Extensions[backupKey]; {
-	case isStray:
-		l.noteAbout([]string{"services", name, "deploy", backupKey},
-			"%s has no effect under deploy: indent it like image", backupKey)
 	case value == nil:
 		hasOptions := labels[state.LabelVolumeOffSiteEvery]+labels[state.LabelVolumeOffSiteKeep] != ""
 		if hasOptions && !labeled && labels[state.LabelVolumeOffSite] == "" {
@@ -55,6 +51,8 @@ func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]s
 	case isBoolean(value):
 		labels[state.LabelVolumeBackup] = fmt.Sprint(value)
 		backsUpAll = labels[state.LabelVolumeBackup] == "true"
+	case isYesOrNo(fmt.Sprint(value)):
+		l.errorAbout(at, "%s: write true or false", backupKey)
 	default: // other tools may use the key, too
 		l.noteAbout(at,
 			"%s has no effect unless it is true or false: set the interval and retention in %s", backupKey, copiesKey)
@@ -66,13 +64,11 @@ func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]s
 func addMountBackup(l *load, service string, v types.ServiceVolumeConfig, labels map[string]string) error {
 	label := state.LabelMountBackup + path.Clean(v.Target)
 	_, isLabeled := labels[label]
-	isUnderBind := v.Bind != nil && v.Bind.Extensions[backupKey] != nil
-	isUnderVolume := v.Volume != nil && v.Volume.Extensions[backupKey] != nil
 
 	switch value := v.Extensions[backupKey]; {
-	case isUnderBind || isUnderVolume:
-		return fmt.Errorf("%s belongs beside source and target, not under %s", backupKey, v.Type)
 	case value == nil:
+	case isYesOrNo(fmt.Sprint(value)):
+		return fmt.Errorf("%s: write true or false", backupKey)
 	case !isBoolean(value): // other tools may use the key, too
 		l.noteAbout([]string{"services", service, "volumes"}, "volume %s: %s has no effect unless it is true or false",
 			v.Target, backupKey)

@@ -47,7 +47,7 @@ func TestBackupKeyOfMount(t *testing.T) {
 		bind + "x-backup: 'false'":                      "false",
 		bind + "x-backup: {schedule: daily}":            "",
 		"type: volume, target: /media, x-backup: false": "false",
-		bind + "bind: {x-backup: true}":                 "belongs beside source and target",
+		bind + "bind: {x-backup: true}":                 "has no effect under bind",
 		"type: tmpfs, target: /media, x-backup: true":   "a tmpfs is in no backup",
 	} {
 		file := "services: {db: {image: db, volumes: [{" + mount + "}]}}"

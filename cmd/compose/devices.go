@@ -57,7 +57,7 @@ func (l *load) listedDevices(out *Service, s *types.ServiceConfig) (all []device
 			continue
 		}
 		if !d.IsCDI() && !strings.Contains(d.Permissions, "w") {
-			l.noteAbout(at, "only Docker and Podman under root keep the containers from writing to %s", d.Path)
+			l.caution(at, "only Docker and Podman under root keep the containers from writing to %s", d.Path)
 		}
 		all = append(all, d)
 	}

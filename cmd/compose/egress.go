@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"regexp"
-	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -17,8 +14,6 @@ import (
 // egressKey is the key of a service that lists what its tasks may reach outside the swarm. Its value is a list of
 // entries, or a text in the syntax of the label, so that a variable can hold all of it.
 const egressKey = "x-egress"
-
-var nearEgressKey = regexp.MustCompile(`(?i)^x-(e+n?g+r*e*s+(es)?|ergess|egerss|egrses)$`)
 
 // prepareEgress lets an empty list discard the entries of earlier files and of extended services. compose-go joins
 // lists, so a file that says "nothing" would allow all of those.
@@ -43,7 +38,6 @@ func (l *load) prepareEgress(name string, service map[string]any) {
 // addEgress sets the label with a service's egress list.
 func (l *load) addEgress(name string, labels map[string]string) {
 	service, _ := valueAt(l.model["services"], name).(map[string]any)
-	l.refuseStrayEgress(service, []string{"services", name})
 	value, isSet := service[egressKey]
 	_, isLabeled := labels[egresslist.Label]
 	at := []string{"services", name, egressKey}
@@ -123,39 +117,3 @@ func (l *load) egressItemAt(name string, item any) (at string) {
 	l.eachKey(name, egressKey, map[string]bool{}, search)
 	return at
 }
-
-// refuseStrayEgress refuses an egressKey that is misspelled, or nested in another key of the service. Compose accepts
-// any key with "x-", and the service would reach everything.
-func (l *load) refuseStrayEgress(value any, path []string) {
-	const serviceDepth = 2
-	for _, mapping := range flattened(value) {
-		fields, _ := mapping.(map[string]any)
-		for _, key := range slices.Sorted(maps.Keys(fields)) {
-			at := append(slices.Clone(path), key)
-			switch {
-			case len(path) > serviceDepth && key == egressKey:
-				l.errorAbout(at, "%s has no effect under %s: indent it like image", key, path[len(path)-1])
-			case key != egressKey && nearEgressKey.MatchString(key):
-				l.errorAbout(at, "%s has no effect (did you mean %s?)", key, egressKey)
-			case !strings.HasPrefix(key, "x-"):
-				l.refuseStrayEgress(fields[key], at)
-			}
-		}
-	}
-}
-
-// checkSharedEgress refuses an egressKey for a whole file or a network. At the top, it may hold an anchor.
-func checkSharedEgress(f *sourceFile, doc *yaml.Node) (wrong []error) {
-	const advice = "%s has no effect %s: write it in each service, or share it with a YAML anchor (&NAME)"
-	if key, value := entry(root(doc), egressKey); key != nil && !hasAnchor(value) {
-		wrong = append(wrong, f.errorf(key.Line, advice, egressKey, "at the top of a file"))
-	}
-	for _, network := range items(child(root(doc), "networks")) {
-		if key, _ := entry(network, egressKey); key != nil {
-			wrong = append(wrong, f.errorf(key.Line, advice, egressKey, "in a network"))
-		}
-	}
-	return wrong
-}
-
-func hasAnchor(n *yaml.Node) bool { return n.Anchor != "" || slices.ContainsFunc(n.Content, hasAnchor) }

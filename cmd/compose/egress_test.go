@@ -92,7 +92,7 @@ func TestEgressMistakes(t *testing.T) {
 		"x-egress: []\n    deploy: {labels: {meshswarm.egress: none}}": "a:4: service web: x-egress: deploy.labels has",
 		"deploy:\n      x-egress: []":                                  "a:5: service web: x-egress has no effect",
 		"\nx-egress: [public]":                                         "a:5: x-egress has no effect at the top",
-		"\nnetworks:\n  default:\n    x-egress: []":                    "a:7: x-egress has no effect in a network",
+		"\nnetworks:\n  default:\n    x-egress: []":                    "a:7: network default: x-egress has no effect",
 	} {
 		if got := egressOf(t, webLines+lines); !strings.HasPrefix(got, want) || strings.Contains(got, "\n") {
 			t.Errorf("%q: got %q, want %q", lines, got, want)

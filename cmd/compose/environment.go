@@ -2,10 +2,13 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -15,12 +18,23 @@ import (
 	"github.com/docker/cli/pkg/kvfile"
 )
 
+// envFileGaps is what the env files of a service lack.
+type envFileGaps struct {
+	// missing are the optional files that do not exist, relative to the project.
+	missing []string
+	// unset are the variables that the files ask for in vain. hasBareNames is set if a line without "=" does so.
+	unset        []string
+	hasBareNames bool
+}
+
 // resolveFiles adds the variables and labels of the files that services name to the services. Values in the service
 // itself take precedence.
 func (l *load) resolveFiles() {
+	l.envFileGaps = map[string]envFileGaps{}
 	for _, name := range slices.Sorted(maps.Keys(l.project.Services)) {
 		s := l.project.Services[name]
 		s.Environment = s.Environment.Resolve(l.lookup)
+		var gaps envFileGaps
 		inService := func(name string) (string, bool) {
 			if value, there := l.lookup(name); there {
 				return value, true
@@ -28,13 +42,22 @@ func (l *load) resolveFiles() {
 			if value := s.Environment[name]; value != nil {
 				return *value, true
 			}
+			gaps.unset = append(gaps.unset, name)
 			return "", false
 		}
 		values := s.Environment.ToMapping()
 		for _, f := range s.EnvFiles {
-			l.readValues(name, "env_file", f, inService, values)
+			notes := l.readValues(name, "env_file", f, inService, values)
 			l.serviceEnvFiles = append(l.serviceEnvFiles, f.Path)
+
+			isBare := func(note string) bool { return strings.HasSuffix(note, noValue) }
+			gaps.hasBareNames = gaps.hasBareNames || f.Format == "raw" || slices.ContainsFunc(notes, isBare)
+			if _, err := os.Stat(f.Path); errors.Is(err, fs.ErrNotExist) {
+				relative, _ := filepath.Rel(l.dir, f.Path)
+				gaps.missing = append(gaps.missing, filepath.ToSlash(cmp.Or(relative, f.Path)))
+			}
 		}
+		l.envFileGaps[name] = gaps
 		s.Environment, s.EnvFiles = values.ToMappingWithEquals().OverrideBy(s.Environment), nil
 		labels := types.Mapping{}
 		for _, path := range s.LabelFiles {
@@ -51,9 +74,10 @@ func (l *load) resolveFiles() {
 
 func unknown(string) (string, bool) { return "", false }
 
-// readValues reads one of the files that a service names.
-func (l *load) readValues(service, key string, f types.EnvFile, lookup template.Mapping, values types.Mapping) {
-	notes, err := []string(nil), error(nil)
+// readValues reads one of the files that a service names, and returns the notes on it.
+func (l *load) readValues(service, key string, f types.EnvFile, lookup template.Mapping,
+	values types.Mapping) (notes []string) {
+	var err error
 	switch f.Format {
 	case "", dotenv.DotEnv:
 		notes, err = readEnvFile(f.Path, lookup, values)
@@ -70,6 +94,7 @@ func (l *load) readValues(service, key string, f types.EnvFile, lookup template.
 	if err != nil && (bool(f.Required) || !errors.Is(err, fs.ErrNotExist)) {
 		l.errorAbout([]string{"services", service, key}, "%s: %w", key, err)
 	}
+	return notes
 }
 
 // readRawFile reads an env file as `docker stack deploy` does: everything after "=" is the value.

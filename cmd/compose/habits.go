@@ -92,7 +92,7 @@ func (l *load) aliases(name string, s *types.ServiceConfig) []string {
 	return slices.DeleteFunc(slices.Compact(all), func(alias string) bool {
 		_, taken := l.project.Services[alias]
 		if taken && alias != name {
-			l.noteAbout([]string{"services", name},
+			l.noteUnmet([]string{"services", name},
 				"its second name %s has no effect, because a service has that name", alias)
 		}
 		return alias == "" || taken

@@ -127,25 +127,27 @@ func (s *sourceFiles) includedEnv(entry *yaml.Node, project, dir string) error {
 		}
 		s.notes = append(s.notes, notes...)
 		for name, value := range ours {
-			s.correct(name, theirs[name], value)
+			if err := s.correct(name, theirs[name], value); err != nil {
+				return fmt.Errorf("%s: %w", displayPath(path), err)
+			}
 		}
 	}
 	return nil
 }
 
 // correct remembers the right value of a variable for the one that compose-go reads. If two included files have
-// variables of the same name that compose-go truncates to the same text, it adds a note instead.
-func (s *sourceFiles) correct(name, read, value string) {
+// variables of the same name that compose-go truncates to the same text, it returns an error.
+func (s *sourceFiles) correct(name, read, value string) error {
 	if s.included == nil {
 		s.included = map[[2]string]string{}
 	}
 	key := [2]string{name, read}
 	if other, there := s.included[key]; there && other != value {
-		s.notes = append(s.notes,
-			fmt.Sprintf("variable %s of two included files is truncated at its \"$\": write it in single quotes", name))
-		value = read
+		return fmt.Errorf("variable %s of two included files would be truncated at its \"$\": write it in single quotes",
+			name)
 	}
 	s.included[key] = value
+	return nil
 }
 
 // texts returns the values of a list, or a single value as a list.

@@ -113,7 +113,7 @@ func (l *load) checkKeys() error {
 				wrong = append(wrong, fmt.Errorf("%s:%d: %s is not a key of a Compose file%s",
 					f.name, k.Line, strings.Join(append(slices.Clone(path), k.Value), "."), hint))
 			})
-			wrong = slices.Concat(wrong, checkPorts(f, doc), checkTargets(f, doc), checkSharedEgress(f, doc))
+			wrong = slices.Concat(wrong, checkPorts(f, doc), checkTargets(f, doc), checkOwnKeys(f, doc))
 		}
 	}
 	return errors.Join(wrong...)
@@ -278,7 +278,7 @@ func (l *load) reportKey(v keySupport, service, key string) {
 	case v.refuse != "":
 		l.errorAbout(path, "%s %s", key, v.refuse)
 	case v.warn != "":
-		l.noteAbout(path, "%s %s", key, v.warn)
+		l.noteUnmet(path, "%s %s", key, v.warn)
 	case v.note != "":
 		l.noteNoEffect(path, "%s %s", key, v.note)
 	}

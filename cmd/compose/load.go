@@ -100,11 +100,15 @@ type load struct {
 	problemPaths [][]string // the places of problems
 	// placeNotes are the notes on places in the files.
 	placeNotes []note
+	// unmet are those of them that may make a task fail.
+	unmet []note
 	// hosts are the extra_hosts of services that have them as a list, in its order.
 	hosts map[string][]string
 	binds []Bind
 	// serviceEnvFiles are the paths in all env_file keys.
 	serviceEnvFiles []string
+	// envFileGaps has what the env files of each service lack.
+	envFileGaps map[string]envFileGaps
 	// sitePlaces has the places of each service's sites, in their order.
 	sitePlaces map[string][]sitePlaces
 	// interpolation has the options for compose-go's interpolation.

@@ -65,8 +65,14 @@ func TestMergedAgain(t *testing.T) {
 func meant(s *Stack) *Stack {
 	out := *s
 	out.Notes, out.Files, out.Services = nil, nil, nil
+	out.Cautions, out.Inactive, out.Configs = nil, nil, nil
+	for _, one := range s.Configs {
+		one.Gaps = nil
+		out.Configs = append(out.Configs, one)
+	}
 	for _, one := range s.Services {
 		one.At, one.BuildAt = "", ""
+		one.Gaps, one.Unmet = nil, nil
 		out.Services = append(out.Services, one)
 	}
 	return &out

@@ -131,7 +131,7 @@ func (l *load) attachments(name string, s *types.ServiceConfig) []swarm.NetworkA
 	out := []swarm.NetworkAttachmentConfig{}
 	if own := nodeNetwork(s); own != "" {
 		if len(s.Networks) > 0 {
-			l.noteAbout([]string{"services", name, "networks"},
+			l.noteUnmet([]string{"services", name, "networks"},
 				"networks have no effect together with network_mode: %s: keep one of them", own)
 		}
 		return append(out, swarm.NetworkAttachmentConfig{Target: own})
@@ -157,7 +157,7 @@ func (l *load) noteUnsupportedAttachment(service, key string, c *types.ServiceNe
 	at := []string{"services", service, "networks", key}
 	hasIP := c.Ipv4Address != "" || c.Ipv6Address != "" || len(c.LinkLocalIPs) > 0
 	if hasIP || c.MacAddress != "" {
-		l.noteAbout(at, "addresses in network %s have no effect in a swarm: each task gets its own, and the service's "+
+		l.noteUnmet(at, "addresses in network %s have no effect in a swarm: each task gets its own, and the service's "+
 			"name resolves to all of them", key)
 	}
 	if c.GatewayPriority != 0 || c.Priority != 0 {

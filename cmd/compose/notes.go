@@ -51,6 +51,39 @@ func (l *load) noteAbout(path []string, format string, args ...any) {
 	l.addNote(l.objectNote(differs, path, fmt.Sprintf(format, args...)))
 }
 
+// noteUnmet is noteAbout for something without which a task may fail. A failed deploy names it as a likely cause.
+func (l *load) noteUnmet(path []string, format string, args ...any) {
+	n := l.objectNote(differs, path, fmt.Sprintf(format, args...))
+	l.unmet = append(l.unmet, n)
+	l.addNote(n)
+}
+
+// caution is noteAbout for a protection that the files expect, and that Compose does not give either. Every deploy
+// prints it while it is new.
+func (l *load) caution(path []string, format string, args ...any) {
+	n := l.objectNote(differs, path, fmt.Sprintf(format, args...))
+	l.stack.Cautions = append(l.stack.Cautions, n.String())
+	l.addNote(n)
+}
+
+// unmetOf returns the notes of noteUnmet on a service, and on its secrets and configs.
+func (l *load) unmetOf(service string) (texts []string) {
+	uses := map[string]bool{"service " + service: true}
+	for _, r := range l.project.Services[service].Secrets {
+		uses["secret "+r.Source] = true
+	}
+	for _, r := range l.project.Services[service].Configs {
+		uses["config "+r.Source] = true
+	}
+
+	for _, n := range l.unmet {
+		if uses[n.kind+" "+n.subject[0]] {
+			texts = append(texts, n.String())
+		}
+	}
+	return texts
+}
+
 // noteNoEffect is noteAbout for a key that most services do not miss.
 func (l *load) noteNoEffect(path []string, format string, args ...any) {
 	l.addNote(l.objectNote(noEffect, path, fmt.Sprintf(format, args...)))
@@ -79,6 +112,12 @@ func (l *load) addNote(n note) {
 
 // collectNotes adds the notes to the stack: first those on values, then the others, the most important first.
 func (l *load) collectNotes() {
+	for i := range l.stack.Services {
+		s := &l.stack.Services[i]
+		s.Unmet = l.unmetOf(s.Key)
+	}
+
+	l.stack.Cautions = slices.Concat(l.unsetNotes(), l.stack.Cautions)
 	l.stack.Notes = slices.Concat(l.stack.Notes, l.valueNotes())
 	slices.SortStableFunc(l.placeNotes, func(a, b note) int { return cmp.Compare(a.weight, b.weight) })
 	for _, n := range l.placeNotes {

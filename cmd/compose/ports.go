@@ -32,7 +32,7 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 	where := []string{"services", service, "ports"}
 	for _, p := range s.Ports {
 		if s.NetworkMode == network.NetworkHost && addressOf(p) != "" {
-			l.noteAbout(where, "port %s: address %s has no effect: with network_mode host the program itself chooses "+
+			l.caution(where, "port %s: address %s has no effect: with network_mode host the program itself chooses "+
 				"where it listens", p.Published, p.HostIP)
 			p.HostIP = ""
 		}

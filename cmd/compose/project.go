@@ -24,6 +24,8 @@ const (
 	MountOmit   = "omit"   // the service does not get this mount
 )
 
+var mountModes = []string{MountSend, MountCopy, MountVolume, MountNode, MountOmit}
+
 // Project is a stack before its specs are validated, with what Source.Adapt needs to know of its files.
 type Project struct {
 	*Stack
@@ -74,11 +76,9 @@ func (l *load) addBind(service string, v types.ServiceVolumeConfig, m mount.Moun
 	value, given := v.Extensions[mountKey]
 	as, _ := value.(string)
 	switch {
-	case v.Bind != nil && v.Bind.Extensions[mountKey] != nil:
-		return fmt.Errorf("%s belongs beside source and target, not under bind", mountKey)
 	case given && m.Type != mount.TypeBind:
 		return fmt.Errorf("%s is for mounts of type bind", mountKey)
-	case given && !slices.Contains([]string{MountSend, MountCopy, MountVolume, MountNode, MountOmit}, as):
+	case given && !slices.Contains(mountModes, as):
 		return fmt.Errorf("%s: %v: write send, copy, volume, node or omit", mountKey, value)
 	case (as == MountSend || as == MountCopy) && l.Sealed:
 		return errSealed
@@ -152,7 +152,7 @@ func (l *load) adapt() {
 			if note, err := l.Machine.CheckMount(m, l.sources.ownDirs(l.dir)...); err != nil {
 				l.errorAbout(at, "volume %s: %w", m.Target, err)
 			} else if note != "" && (l.Adapt == nil || m.Type != mount.TypeBind) {
-				l.noteAbout(at, "%s", note)
+				l.noteUnmet(at, "%s", note)
 			}
 		}
 	}

@@ -22,8 +22,8 @@ func TestSafeDeploys(t *testing.T) {
 		"a mapping":        {first: key + "{undo: true}", want: "a.yaml:2: " + refusal},
 		"wrong, and later": {first: key + "true", second: key + "1", want: "b.yaml:1: " + refusal},
 		"misspelled": {first: "x-safe_deploy: false",
-			want: "nil" + "a.yaml:2: x-safe_deploy has no effect (did you mean x-safe-deploys?)"},
-		"in a service": {second: "services: {web: {" + key + "true}}", want: "nil" + "b.yaml:1: service web: " +
+			want: "a.yaml:2: x-safe_deploy has no effect (did you mean x-safe-deploys?)"},
+		"in a service": {second: "services: {web: {" + key + "true}}", want: "b.yaml:1: service web: " +
 			"x-safe-deploys has no effect in a service: write it at the top level, for the whole stack"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -37,7 +37,7 @@ func (l *load) secretsAndConfigs() {
 			if err != nil {
 				l.errorAbout([]string{"secrets", key}, "%w", err)
 			} else if note := l.Machine.NoteText(data); note != "" {
-				l.noteAbout([]string{"secrets", key}, "%s", note)
+				l.noteUnmet([]string{"secrets", key}, "%s", note)
 			}
 			out.Spec.Labels = l.stack.labels(o.Labels)
 			out.Spec.Data = data
@@ -55,11 +55,12 @@ func (l *load) secretsAndConfigs() {
 			if err != nil {
 				l.errorAbout([]string{"configs", key}, "%w", err)
 			} else if note := l.Machine.NoteText(data); note != "" {
-				l.noteAbout([]string{"configs", key}, "%s", note)
+				l.noteUnmet([]string{"configs", key}, "%s", note)
 			}
 			out.Spec.Labels = l.stack.labels(o.Labels)
 			out.Spec.Data = data
 			out.Spec.Templating = driver(o.TemplateDriver, nil)
+			out.Gaps = l.configGaps(key)
 		}
 		l.stack.Configs = append(l.stack.Configs, out)
 	}
@@ -184,7 +185,7 @@ func (l *load) noteDecimalModes(service, section string) {
 					continue
 				}
 				n, _ := strconv.Atoi(m.Value)
-				l.noteAbout([]string{"services", service, section}, "mode: %s of %s %s is a decimal number and gives "+
+				l.noteUnmet([]string{"services", service, section}, "mode: %s of %s %s is a decimal number and gives "+
 					"%s: did you mean 0%[1]s?",
 					m.Value, strings.TrimSuffix(section, "s"), scalar(child(grant, "source")), os.FileMode(n))
 			}

@@ -31,7 +31,9 @@ func (l *load) translate() (*Stack, error) {
 	for _, name := range slices.Sorted(maps.Keys(l.project.Services)) {
 		s := l.project.Services[name]
 		l.stack.Services = append(l.stack.Services, l.service(name, &s))
-		l.noteStraySafeDeploys(name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.project.DisabledServices)) {
+		l.stack.Inactive = append(l.stack.Inactive, l.stack.serviceName(name))
 	}
 	l.adapt()
 	for _, s := range l.stack.Services {
@@ -49,7 +51,7 @@ func (l *load) translate() (*Stack, error) {
 
 func (l *load) service(name string, s *types.ServiceConfig) Service {
 	at := func(keys ...string) []string { return append([]string{"services", name}, keys...) }
-	full := strings.ReplaceAll(l.stack.scope(name), ".", "-") // its key remains a name in its networks
+	full := l.stack.serviceName(name)
 	if i := slices.IndexFunc(l.stack.Services, func(o Service) bool { return o.Spec.Name == full }); i >= 0 {
 		l.errorAbout(at(), "it would be called %s, like %s: rename one", full, l.stack.Services[i].Key)
 	}
@@ -116,6 +118,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	out.BacksUpAll = addBackup(l, name, s, out.Spec.Labels)
 	l.addEgress(name, out.Spec.Labels)
 	l.addDevices(&out, s)
+	out.Gaps = l.findGaps(name)
 	if nodeNetwork(s) != "" { // other nodes have no route to it
 		for i := range out.Spec.EndpointSpec.Ports {
 			out.Spec.EndpointSpec.Ports[i].PublishMode = swarm.PortConfigPublishModeHost

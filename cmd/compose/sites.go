@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,10 +20,9 @@ const webKey = "x-web"
 // addSites sets the label with a service's sites. If two sites have the same route, the later one wins, so that an
 // override file can replace a site. It returns the positions for Service.SitesAt.
 func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]string) map[string]string {
-	noteStrayWebKeys(l, name, s, labels)
 	value, at := s.Extensions[webKey], []string{"services", name, webKey}
 	if value == nil {
-		noteSiteLabels(l, name, s, labels)
+		checkSiteLabels(l, name, s, labels)
 		return nil
 	}
 	if _, both := labels[state.LabelWeb]; both {
@@ -70,7 +67,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 			if was != site && protected {
 				report(fmt.Errorf("%s, and the first would lose its protection: put all options in one entry", twice))
 			} else if was != site {
-				l.noteAbout(at, "%s: %s, and only the second takes effect", webKey, twice)
+				report(fmt.Errorf("%s, and only the second would take effect: put all options in one entry", twice))
 			}
 		}
 		sites = state.MergeSites(sites, site)
@@ -82,28 +79,8 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 	return optionPositions(places)
 }
 
-var nearWebKey = regexp.MustCompile(`(?i)^x-(web.?|we|wb|wbe|ewb|(web.?)?sites?)$`)
-
-// noteStrayWebKeys points out a webKey that is misspelled or misplaced, since Compose accepts any key with "x-".
-func noteStrayWebKeys(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
-	for _, key := range slices.Sorted(maps.Keys(s.Extensions)) {
-		if key != webKey && nearWebKey.MatchString(key) {
-			l.noteAbout([]string{"services", name, key}, "%s has no effect (did you mean %s?)", key, webKey)
-		}
-	}
-	note := func(there bool, path ...string) {
-		if there {
-			l.noteAbout(slices.Concat([]string{"services", name}, path, []string{webKey}),
-				"%s does not create a site under %s: indent it like image", webKey, strings.Join(path, "."))
-		}
-	}
-	note(s.Deploy != nil && s.Deploy.Extensions[webKey] != nil, "deploy")
-	note(labels[webKey] != "", "deploy", "labels")
-	note(s.Labels[webKey] != "", "labels")
-}
-
-// noteSiteLabels points out a site in the labels of the container, where it has no effect.
-func noteSiteLabels(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
+// checkSiteLabels refuses a site in the labels of the container, where it has no effect.
+func checkSiteLabels(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
 	if value := s.Labels[state.LabelWeb]; value != "" && labels[state.LabelWeb] == "" {
 		var sites []string
 		for _, site := range state.SitesOf(s.Labels) {
@@ -112,7 +89,7 @@ func noteSiteLabels(l *load, name string, s *types.ServiceConfig, labels map[str
 		if sites == nil {
 			sites = []string{value}
 		}
-		l.noteAbout([]string{"services", name, "labels"}, "the label %s does not create a site under labels, which "+
+		l.errorAbout([]string{"services", name, "labels"}, "the label %s does not create a site under labels, which "+
 			"are the container's: write `%s: %s`", state.LabelWeb, webKey, siteList(sites))
 	}
 	if labels[state.LabelWeb] == "" {

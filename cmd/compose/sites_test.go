@@ -163,7 +163,7 @@ func TestSiteMistakesAreNamed(t *testing.T) {
 			"0.yaml:5 and 0.yaml:6, and the first would",
 		webService + "      - a.test:1,log\n      - a.test:1":      "0.yaml:5 and 0.yaml:6, and only the second",
 		service + "x-webs: a.test:1":                               "0.yaml:4: service a: x-webs has no effect",
-		service + "deploy:\n      x-web: a.test:1":                 "0.yaml:5: service a: x-web does not create",
+		service + "deploy:\n      x-web: a.test:1":                 "0.yaml:5: service a: x-web has no effect under",
 		long + "headers: {Cache-Control: no-cache, private}}":      `"private" has no value`,
 		long + "auth-url: 'http://b'}":                             "did you mean auth_url?",
 		long + "status: 404}":                                      "leave out the port",

@@ -29,8 +29,12 @@ type Stack struct {
 	Volumes []Volume
 	// SafeDeploys is the value of x-safe-deploys; nil if the files have none.
 	SafeDeploys *bool
-	// Notes are for the user: keys without effect, variables that are not set. Each has its file and line.
+	// Notes are for a dry run: keys without effect, variables that are not set. Each has its file and line.
 	Notes []string
+	// Cautions are the few notes that a deploy prints, too.
+	Cautions []string `json:"-"`
+	// Inactive are the names, in the swarm, of the services whose profiles are not enabled.
+	Inactive []string `json:"-"`
 	// Files are the files that were read; "-" is the standard input.
 	Files []string
 }
@@ -54,7 +58,7 @@ type Service struct {
 	Aliases     []string
 	Corrections Corrections
 	// OptionalDevices are the entries of its label meshswarm.devices that come from the key devices. A deploy leaves
-	// them out, with a warning, if the service cannot have them.
+	// out those that a deployed service has never had, and still cannot have.
 	OptionalDevices []string
 	// InvalidDevices has the entries of the key devices that cannot work on any node, each with the reason. It is set
 	// only for Source.Adapt, which reports them. Without that, they get a note.
@@ -63,6 +67,10 @@ type Service struct {
 	SitesAt map[string]string
 	// BacksUpAll is set if the user has asked for a backup of all the service's data.
 	BacksUpAll bool
+	// Gaps are its values that lack something.
+	Gaps []Gap `json:"-"`
+	// Unmet are the notes on what it asks for and does not get, and without which its tasks may fail.
+	Unmet []string `json:"-"`
 }
 
 // The conditions of a Dependency that the command treats specially.
@@ -99,6 +107,8 @@ type Config struct {
 	Key      string
 	External bool
 	Spec     swarm.ConfigSpec
+	// Gaps are those in its content.
+	Gaps []Gap `json:"-"`
 }
 
 // Volume is a cluster volume: storage of a CSI plugin.
@@ -121,6 +131,9 @@ func (s *Stack) Service(key string) *Service {
 
 // scope returns the name in the swarm for a key of the stack.
 func (s *Stack) scope(key string) string { return s.Name + "_" + key }
+
+// serviceName returns the name in the swarm for the key of a service, which remains a name in its networks.
+func (s *Stack) serviceName(key string) string { return strings.ReplaceAll(s.scope(key), ".", "-") }
 
 // labels adds the stack's label to a copy of an object's own labels.
 func (s *Stack) labels(own map[string]string) map[string]string {

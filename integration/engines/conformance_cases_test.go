@@ -262,7 +262,7 @@ var conformanceCases = []conformanceCase{
 			user: "1000"
 			read_only: true
 			devices: ["/dev/zero:/dev/ttyACM0"]`,
-		notInGVisor: true, warnedAt: "devices:",
+		notInGVisor: true, refusedAt: "devices:",
 		check: prints("echo >/dev/ttyACM0 && stat -c %t:%T /dev/ttyACM0", "1:5"),
 	}, {
 		name: "devices/in a new directory",
@@ -270,7 +270,7 @@ var conformanceCases = []conformanceCase{
 			user: "1000"
 			read_only: true
 			devices: ["/dev/full:/dev/dri/renderD128"]`,
-		notInGVisor: true, warnedAt: "devices:",
+		notInGVisor: true, refusedAt: "devices:",
 		check: prints("stat -c %t:%T /dev/dri/*", "1:7"),
 	}, {
 		name: "devices/shared memory for ipc host",

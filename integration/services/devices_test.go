@@ -76,11 +76,9 @@ func TestMissingDevice(t *testing.T) {
 			return nil
 		})
 	}
-	if out, err := deploy(stick); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if out, err := deploy(stick); err == nil || !strings.Contains(out, "service app cannot have "+stick) {
+		t.Fatalf("without the device: %v\n%s", err, out)
 	}
-	says("runs without "+stick, "status")
-	says("runs without "+stick, "service", "explain", "hub_app")
 
 	if err := os.Symlink("/dev/zero", stick); err != nil {
 		t.Fatal(err)

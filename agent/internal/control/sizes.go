@@ -77,6 +77,10 @@ func hasRoom(v state.View, ops []state.Op) bool {
 		limit := state.MaxBatch - leaderRoom
 		switch o := op.Object.(type) {
 		case *state.Service:
+			if old := v.Service(o.ID); !canBeUpdated(o) && (old == nil || canBeUpdated(old)) {
+				return false
+			}
+
 			// A service that 0.5 or older has stored may leave no room, and must go on working.
 			if old := v.Service(o.ID); old != nil {
 				if len(newPorts(o, old)) == 0 {
@@ -93,6 +97,15 @@ func hasRoom(v state.View, ops []state.Op) bool {
 		}
 	}
 	return true
+}
+
+// canBeUpdated reports whether a restart of a service fits into the log. It stores the spec three times: as the next
+// one, as the previous one, and for the tasks.
+func canBeUpdated(s *state.Service) bool {
+	restarted := *s
+	restarted.Endpoint = (&state.Service{}).Endpoint // hasRoom checks the room for ports
+	restarted.PreviousSpec = &s.Spec
+	return entrySize([]state.Op{updateOp(&restarted), {Action: state.Create, Object: s.Revision()}}) <= state.MaxBatch
 }
 
 // wasAsLarge reports whether the stored version of an object is above a limit already. Services do not count: one with

@@ -79,6 +79,9 @@ func TestTooLargeIsRefused(t *testing.T) {
 			"its environment variables take 800 KiB": func(s *swarm.ServiceSpec) {
 				s.TaskTemplate.ContainerSpec.Env = []string{"A=" + text(800)}
 			},
+			"its environment variables take 600 KiB": func(s *swarm.ServiceSpec) { // it could never be restarted
+				s.TaskTemplate.ContainerSpec.Env = []string{"A=" + text(600)}
+			},
 			"its labels take 1500 KiB": func(s *swarm.ServiceSpec) { s.Labels = labels(1500) }, // no room is left
 			"its mounts take": func(s *swarm.ServiceSpec) {
 				c := s.TaskTemplate.ContainerSpec

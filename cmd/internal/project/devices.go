@@ -13,10 +13,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Docker's swarm ignores the key devices, and files that have it have to stay deployable. So an entry that a service
-// cannot have is left out with a warning, while a GPU that no node has stops the deploy. A service keeps the devices
-// that it is deployed with, even while they are unplugged. It also keeps a device that a node has and cannot open yet,
-// because a task without the device could leave its data on another node.
+// A device that a service cannot have stops the deploy. Docker's swarm ignores the key devices, so a service may
+// already run without one, and then goes on with a warning. A service keeps the devices that it is deployed with, even
+// while they are unplugged. It also keeps a device that a node has and cannot open yet, because a task without the
+// device could leave its data on another node.
 
 // HasDevices reports whether a service of a project asks for devices.
 func HasDevices(p *compose.Project) bool {
@@ -72,6 +72,8 @@ func (a *adapter) isBlocked(s *compose.Service, d devices.Device) bool {
 
 func (n *Node) blocks(d devices.Device) bool { return slices.Contains(n.BlockedDevices, d.String()) }
 
+const needsDefaults = "its stack has older defaults: deploy with --adopt-defaults"
+
 // whyLeftOut returns why a device does not stay in a service's label, or "" if it does.
 func (a *adapter) whyLeftOut(s *compose.Service, d devices.Device) string {
 	if a.isDeployedWith(s, d) || !slices.Contains(s.OptionalDevices, d.String()) {
@@ -85,19 +87,21 @@ func (a *adapter) whyLeftOut(s *compose.Service, d devices.Device) string {
 	}
 	a.NewDevices = append(a.NewDevices, s.Spec.Name)
 	if !a.swarm.GetsDevices {
-		return "its stack has older defaults: deploy with --adopt-defaults"
+		return needsDefaults
 	}
 	return ""
 }
 
-// reportLeftOut warns of the devices that are left out. It stops the deploy if a new one of them comes with the loss of
-// a deployed device, as after a typo in its path.
+// reportLeftOut stops the deploy for a new device that is left out, and warns of those that the service has never had.
 func (a *adapter) reportLeftOut(s *compose.Service, kept []devices.Device, problems []devices.Problem) {
-	deployed := a.swarm.Deployed[s.Spec.Name].Labels
+	old, exists := a.swarm.Deployed[s.Spec.Name]
+	deployed := old.Labels
 	lost := slices.DeleteFunc(devices.In(deployed), func(d devices.Device) bool {
 		return slices.ContainsFunc(kept, func(k devices.Device) bool { return k.Path == d.Path && k.Kind == d.Kind })
 	})
 	known, _ := devices.Problems(deployed)
+	// Jobs, and stacks with older defaults, may have no record of what they lack.
+	mayBeUnrecorded := exists && (!a.swarm.GetsDevices || state.ModeOf(old.Mode).Job())
 	at := a.At(s.Key, "devices")
 	for _, p := range problems {
 		isNew := !slices.ContainsFunc(known, func(k devices.Problem) bool { return k.Entry == p.Entry })
@@ -106,6 +110,9 @@ func (a *adapter) reportLeftOut(s *compose.Service, kept []devices.Device, probl
 		case isNew && len(lost) > 0:
 			a.errs = append(a.errs, fmt.Errorf("%sservice %s would lose %s, and cannot have %s instead, because %s", at,
 				s.Key, lost[0].Describe(), p.Name(), p.Why))
+		case isNew && !mayBeUnrecorded && p.Why != needsDefaults && a.wantsTasks(s):
+			a.errs = append(a.errs, fmt.Errorf("%sservice %s cannot have %s, because %s; to run without it, remove the "+
+				"entry", at, s.Key, p.Name(), p.Why))
 		default:
 			a.Warnings = append(a.Warnings, fmt.Sprintf("%sservice %s %s", at, s.Key, p.Without()))
 		}

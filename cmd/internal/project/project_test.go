@@ -348,9 +348,8 @@ var adaptations = map[string]adaptation{
 		want: []string{"a: $DIR/data@/d;"}},
 	"x-mount over data": {now: deploy{has: "/srv/db", services: a(long("/srv/db", "volume"))},
 		want: []string{"node node1 has files at /srv/db", "`tar -C /srv/db -c . | meshswarm volume import s_srv-db`"}},
-	"wrong x-mount": {now: deploy{services: a(long("./x", "move")) + "; b: {image: i, x-mount: send}"},
-		want: []string{"x-mount: move: write send, copy, volume, node or omit",
-			"c.yml:3: service b: x-mount belongs in a mount"}},
+	"wrong x-mount": {now: deploy{services: a(long("./x", "move"))},
+		want: []string{"x-mount: move: write send, copy, volume, node or omit"}},
 
 	"all refusals in one run": {now: deploy{
 		files:    `db/app.db=SQLite_format_3\0 ../other/f=x out->../other`,

@@ -95,12 +95,7 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 		return nil, err
 	}
 	maps.DeleteFunc(plan.have.services, func(_ string, s swarm.Service) bool { return isTemporary(s) })
-	for _, s := range plan.have.sortedServices() {
-		if o.Prune && plan.service(s.Spec.Name) == nil {
-			plan.removed = append(plan.removed, s)
-			plan.whyRemoved = "it is not in the files"
-		}
-	}
+	plan.choosePruned()
 	if err := plan.readHistory(ctx); err != nil {
 		return nil, err
 	}
@@ -113,6 +108,16 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	}
 	plan.removeLeftovers()
 	return plan, nil
+}
+
+// choosePruned finds the services that --prune removes.
+func (plan *stackPlan) choosePruned() {
+	for _, s := range plan.have.sortedServices() {
+		if plan.o.Prune && plan.service(s.Spec.Name) == nil && !plan.isInactive(s.Spec.Name) {
+			plan.removed = append(plan.removed, s)
+			plan.whyRemoved = "it is not in the files"
+		}
+	}
 }
 
 // statsWait is how long a manager that has just started may take to have statistics.
@@ -142,6 +147,11 @@ func (plan *stackPlan) service(name string) *compose.Service {
 		return &plan.stack.Services[i]
 	}
 	return nil
+}
+
+// isInactive reports whether the files have a service in a profile that is not enabled.
+func (plan *stackPlan) isInactive(name string) bool {
+	return slices.Contains(plan.stack.Inactive, name)
 }
 
 // stepOf returns the step for a service, or nil.

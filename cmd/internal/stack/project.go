@@ -48,7 +48,11 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 	}
 	stack, err := compose.Load(ctx, from)
 	if err == nil {
-		for _, note := range stack.Notes {
+		notes := stack.Cautions
+		if o.DryRun {
+			notes = stack.Notes
+		}
+		for _, note := range notes {
 			o.note(p, "%s", note)
 		}
 	}

@@ -34,6 +34,9 @@ func (plan *stackPlan) renameHints(refused []ownapi.Refusal) (hints []error) {
 		})
 		switch {
 		case !isInTheWay:
+		case plan.isInactive(name):
+			hints = append(hints, fmt.Errorf("service %s is in a profile that is not enabled: remove it with "+
+				"`meshswarm service rm %[1]s`", name))
 		case stack == plan.stack.Name && plan.service(name) == nil && !plan.removes(name):
 			hints = append(hints, fmt.Errorf("service %s is no longer in the files: with --prune, the deploy removes "+
 				"it, %s", name, plan.describeTakeover(&old.Spec)))
@@ -104,12 +107,18 @@ func (plan *stackPlan) checkLeftOver(context.Context) error {
 			return isNew && repositoryOf(&s.Spec) == repositoryOf(&old.Spec) && deploy.SharesData(&s.Spec, &old.Spec)
 		})
 		if i < 0 {
-			plan.note("service %s is not in the files or their enabled profiles, and stays: --prune removes it", name)
+			if !plan.isInactive(name) {
+				plan.note("service %s is not in the files, and stays: --prune removes it", name)
+			}
 			continue
 		}
 		s := &plan.stack.Services[i]
 		text := fmt.Sprintf("%sservice %s would write to the same volume as %s, which is no longer in the files: if "+
 			"you have renamed it, deploy with --prune", at(s), s.Spec.Name, name)
+		if plan.isInactive(name) {
+			text = fmt.Sprintf("%sservice %s would write to the same volume as %s, whose profile is not enabled: "+
+				"remove that with `meshswarm service rm %[3]s`", at(s), s.Spec.Name, name)
+		}
 		if database.IsServer(repositoryOf(&s.Spec)) && mayRun(&s.Spec) && mayRun(&old.Spec) {
 			return errors.New(text + "\nnothing was changed")
 		}

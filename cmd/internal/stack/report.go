@@ -24,6 +24,7 @@ func (plan *stackPlan) report(p ownapi.DeployProgress) error {
 	if len(f.Log) > 0 {
 		lines = append(lines, "Its last lines:", "  | "+strings.Join(f.Log, "\n  | "))
 	}
+	lines = append(lines, plan.likelyCauses(f.Service)...)
 	if left := slices.DeleteFunc(slices.Clone(f.Left), plan.isHiddenStep); len(left) > 0 {
 		lines = append(lines, "Not done: "+strings.Join(left, ", "))
 	}

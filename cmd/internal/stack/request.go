@@ -32,6 +32,11 @@ func (plan *stackPlan) request() ownapi.DeployRequest {
 	}
 	if plan.restores != nil {
 		r.Restores = plan.restores.Number
+	}
+
+	// The leader would prune every service that is not listed, so with inactive profiles it gets the names instead.
+	r.Prune = r.Prune && len(plan.stack.Inactive) == 0
+	if !r.Prune {
 		for _, s := range plan.removed {
 			r.Remove = append(r.Remove, s.Spec.Name)
 		}

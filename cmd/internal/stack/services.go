@@ -23,6 +23,10 @@ const (
 // planServices completes the specs from the files with images, versions of secrets and labels that depend on the
 // swarm's state, and adds the steps for them.
 func (plan *stackPlan) planServices(ctx context.Context) error {
+	if err := plan.checkGaps(); err != nil {
+		return err
+	}
+
 	plan.applyDefaults()
 	plan.linkVolumes()
 	for i := range plan.stack.Services {
