@@ -71,6 +71,7 @@ var deployerTable = []deployerRow{
 	{"GET /networks/<network>?verbose=1", "", 200, "shop_net"},
 	{"GET /volumes/<volume>", "", 200, "shop_data"},
 	{"POST /meshswarm/secrets/<secret>/compare", "shop", 200, `"Same":true`},
+	{"POST /meshswarm/stacks/<stack>/rotated?kind=secret&of=shop_key", "shop", 200, `"Same":false`},
 	{"GET /meshswarm/secrets/<secret>/files", "", 400, "does not have the files of a project"},
 	{"POST /meshswarm/secrets/<secret>/files", `""`, 400, "does not have the files of a project"},
 	{"GET /meshswarm/stacks/<stack>/history", "", 200, `"Number":1`},

@@ -114,7 +114,7 @@ POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /me
 DELETE /meshswarm/commands/t  POST /meshswarm/services/web/files
 DELETE /meshswarm/stacks/shop/history
 POST /meshswarm/stacks/shop/submit  GET /meshswarm/stacks/shop/progress  POST /meshswarm/stacks/shop/check
-POST /meshswarm/stacks/shop/stop  POST /meshswarm/stacks/shop/start
+POST /meshswarm/stacks/shop/stop  POST /meshswarm/stacks/shop/start  POST /meshswarm/stacks/shop/rotated
 GET /meshswarm/stacks/shop/volumes  POST /meshswarm/stacks/shop/discard  POST /meshswarm/access/ada/update
   PUT /meshswarm/tasks/t/engine/containers/task/archive
 GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/engine/containers/task/attach

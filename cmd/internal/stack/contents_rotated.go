@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -89,7 +90,11 @@ func (plan *stackPlan) wasRotated(ctx context.Context, k *stackContent, known []
 	}
 
 	name := state.ContentName{Kind: state.Kind(k.Name), Stack: plan.stack.Name, Name: want.Name}
-	return api.WasRotated(ctx, name, want.Data)
+	rotated, err := api.WasRotated(ctx, name, want.Data)
+	if ownapi.StatusOf(err) == http.StatusNotFound { // a node without the route has no records
+		return false, nil
+	}
+	return rotated, err
 }
 
 // contentAt returns the file and line of a secret or config as the prefix of a message, or "".
