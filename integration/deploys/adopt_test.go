@@ -62,6 +62,16 @@ func TestAdoptDefaults(t *testing.T) {
 	}
 
 	// As with Docker, a task that Docker's command has deployed cannot pass on its unnamed volume.
+	if err := os.WriteFile(file, []byte(strings.Replace(dockersProject, "5000", "6000", 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	changed := []string{"-H", l.Socket(1), "deploy", "--resolve-image", "never", "-c", file, "old"}
+	if out, err := lab.Command(l.Binary, nil, changed...); err == nil || !strings.Contains(out, "old_unnamed:/files") {
+		t.Errorf("a deploy that would lose the unnamed volume ends with %v:\n%s", err, out)
+	}
+	if err := os.WriteFile(file, []byte(dockersProject), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	if out := deploy("--adopt-defaults"); !strings.Contains(out, "meshswarm cp old_unnamed:/files") {
 		t.Errorf("adopting does not say how to save the unnamed volume:\n%s", out)
 	}

@@ -3,7 +3,8 @@
 // depend on whether a service is new.
 //
 // A stack that had services before it had a record, as after `docker stack deploy`, gets a lower number. What those
-// services lack, or have set otherwise, is recorded as their exceptions, so an unchanged deploy changes nothing.
+// services lack, or have set otherwise, is recorded as their exceptions, so an unchanged deploy does not change how
+// they run. The defaults that protect data are different: every deploy adds those that a service lacks.
 //
 // table.go has the defaults. The package does no I/O; cmd/internal/stack keeps a default from hiding data.
 package defaults
@@ -144,6 +145,9 @@ func (s Stack) exception(d *Default, service string) (value string, isException 
 		return "", false
 	}
 	value, isException = s.Exceptions[service][d.Name]
+	if d.protectsData && value == "" {
+		return "", false
+	}
 	return value, isException
 }
 

@@ -24,7 +24,9 @@ const (
 	habitsOf5 = state.LabelHabits + "=names,slow-start,peers,binds "
 	// What a stored service of 0.4 or 0.5 has, with one replica and no site.
 	of4 = habitsOf4 + unnamed
-	of5 = habitsOf5 + unnamed + shared + state.LabelUnnamedGeneration + "=0 "
+	of5 = habitsOf5 + ofData
+	// What every deploy adds.
+	ofData = unnamed + shared + state.LabelUnnamedGeneration + "=0 "
 )
 
 // service returns a service with labels, which are separated by spaces.
@@ -83,13 +85,13 @@ func TestDeploysOverOlderService(t *testing.T) {
 		files          []string
 		want           string
 	}{
-		{"of 0.3", "", []string{"", ""}, ""},
-		{"of 0.4", of4, []string{"", ""}, of4},
+		{"of 0.3", "", []string{"", ""}, ofData},
+		{"of 0.4", of4, []string{"", ""}, of4 + ofData},
 		{"a later site brings no order", of5, []string{"", site}, of5 + site},
 		{"a site that it had keeps both", of5 + site + order + probe, []string{site}, of5 + site + order + probe},
 		{"a label that was in the files goes", of5 + order, []string{order, ""}, of5},
 		{"a label of unknown origin stays", of5 + perNode, []string{"", ""}, of5 + perNode},
-		{"opting in ends the exception", of4, []string{"", shared, ""}, of4 + shared},
+		{"opting in ends the exception", of5 + perNode, []string{"", shared, ""}, of5},
 		{"an explicit label wins", of5, []string{perNode}, of5 + perNode},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -148,8 +150,8 @@ var lackedByStored = [][]*Default{
 	{Probes, peers, binds, SharedVolumes, ImageVolumes, Order, names, slowStart},
 }
 
-// Whichever release has created a service, an unchanged deploy keeps its labels. Adopting gives it those of a new
-// service, and Lacks knows beforehand whether that adds any.
+// Whichever release has created a service, an unchanged deploy adds only the labels that protect data. Adopting gives
+// it those of a new service, and Lacks knows beforehand whether that adds any.
 func TestUnchangedUntilAdopted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		file := anyFile(t)
@@ -170,6 +172,9 @@ func TestUnchangedUntilAdopted(t *testing.T) {
 		}
 		s, first := redeploy(nil, have, file)
 		s, second := redeploy(&s.StackRecord, first, file)
+		have = &swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: maps.Clone(have.Labels)}, Mode: have.Mode,
+			TaskTemplate: have.TaskTemplate}
+		New().Apply(have, []*Default{SharedVolumes, unnamedVolumes, ImageVolumes})
 		if d := cmp.Diff(have.Labels, first.Labels) + cmp.Diff(have.Labels, second.Labels); d != "" {
 			t.Fatalf("an unchanged deploy (-before +after):\n%s", d)
 		}

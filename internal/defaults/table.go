@@ -15,6 +15,8 @@ type Default struct {
 	Name, Effect string
 	// since is the lowest number of a stack that has the default; 0 stands for all stacks.
 	since int
+	// protectsData is set if every deploy adopts the default, so that lacking it is no exception.
+	protectsData bool
 
 	// label and value are what a service gets. The defaults of a whole stack have neither.
 	label, value string
@@ -26,6 +28,7 @@ type Default struct {
 
 // The table. A released row never changes: a new default is a new row, with a new number.
 var (
+	// SafeDeploys applies to every deploy. The number only says whether an unsafe one in the history was by choice.
 	SafeDeploys = &Default{
 		Name: "safe-deploys", Effect: "a failed deploy is undone, and --prune waits for its success",
 		since: 6,
@@ -73,19 +76,19 @@ var (
 	}
 	SharedVolumes = &Default{
 		Name: "shared-volumes", Effect: "all replicas use one volume for each name, on one node",
-		label: state.LabelVolumePlacement, value: state.VolumesShared,
+		label: state.LabelVolumePlacement, value: state.VolumesShared, protectsData: true,
 		matters: func(spec *swarm.ServiceSpec) bool {
 			return len(state.LocalVolumes(spec.TaskTemplate.ContainerSpec)) > 0
 		},
 	}
 	unnamedVolumes = &Default{
 		Name: "unnamed-volumes", Effect: "a new task gets the unnamed volumes of the one before",
-		label: state.LabelKeepUnnamed, value: "true",
+		label: state.LabelKeepUnnamed, value: "true", protectsData: true,
 		applies: isNoJob,
 	}
 	ImageVolumes = &Default{
 		Name: "image-volumes", Effect: "unnamed volumes are also kept where the image has files",
-		label: state.LabelUnnamedGeneration, value: state.FirstGeneration,
+		label: state.LabelUnnamedGeneration, value: state.FirstGeneration, protectsData: true,
 		applies: isNoJob,
 	}
 )

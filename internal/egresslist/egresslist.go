@@ -17,8 +17,8 @@ const Label = "meshswarm.egress"
 // labelPublicOnly marks the labels that nodes get with the tasks of a confined stack. No spec has it.
 const labelPublicOnly = "meshswarm.egress.public-only"
 
-// UserAgentToken in a request's User-Agent says that the client knows the Compose key x-egress. Only such a client can
-// remove the list of a stack's service, because others leave it out by accident.
+// UserAgentToken in a request's User-Agent says that the client knows x-egress and meshswarm's other Compose keys. The
+// leader keeps the protection of a stack's service for other clients, because they leave it out by accident.
 const UserAgentToken = "meshswarm-egress"
 
 const (

@@ -50,8 +50,8 @@ type Backend struct {
 	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
 	restoring bool
-	// ignoresEgress is set in the copy that serves a client without egresslist.UserAgentToken (egress.go).
-	ignoresEgress bool
+	// isOtherClient is set in the copy that serves a client without egresslist.UserAgentToken (service_protection.go).
+	isOtherClient bool
 	// scope is set in the copy that serves a deployer (scope.go).
 	scope *state.Scope
 	// engineVolumes lists the volumes of all nodes. It is set together with scope.

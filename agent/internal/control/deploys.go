@@ -79,7 +79,10 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 		req := req
 		req.Services = slices.Clone(req.Services)
 		d := req.Deploy(stack)
-		kept := b.keepStackEgress(v, d)
+		kept, err := b.keepStackProtection(v, d)
+		if err != nil {
+			return nil, err
+		}
 		withdraw() // the attempt before has failed
 		history := v.Deploys(stack)
 		sw := b.stackView(v, stack)

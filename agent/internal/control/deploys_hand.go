@@ -51,17 +51,3 @@ func (b *Backend) checkHookGoesOn(v state.View, s, old *state.Service) error {
 		"stop halfway: try again when it has ended, or use `meshswarm deploy`, which waits for it. To stop the "+
 		"hook, run `meshswarm service rollback %[2]s`", stack, old.Spec.Name)
 }
-
-// lostProbesWarning warns if a manual update drops state.LabelProbe from a stack's service. `docker stack deploy` does
-// not know that label, and so turns probes off by accident.
-func (b *Backend) lostProbesWarning(s, old *state.Service) []string {
-	_, kept := s.Spec.Labels[state.LabelProbe]
-	losesProbes := !kept && state.Probes(old.Spec.Labels)
-	inStack := old.Spec.Labels[state.LabelStack] != ""
-	if b.action != nil || !losesProbes || !inStack {
-		return nil
-	}
-	return warnings("warning: service " + s.Spec.Name + " loses the label " + state.LabelProbe + ", so a broken " +
-		"version can replace a working one, and nothing undoes this update. If `docker stack deploy` has sent " +
-		"it, use `meshswarm deploy` instead")
-}

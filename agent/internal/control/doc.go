@@ -11,7 +11,8 @@
 //	stacks            deploys.go: the history and the queue; deploy_runner.go carries deploys out, on stack_view.go;
 //	                  deploys_parts.go: large ones; deploys_hand.go: changes beside them; deploys_audit.go: their
 //	                  entries in the audit log; dry_run.go; stack_volumes.go, discards.go: their volumes
-//	egress lists      egress.go guards them; egress_refusals.go asks the nodes what they have refused
+//	protection        service_protection.go keeps the labels that Docker's clients leave out by accident
+//	egress lists      egress.go checks them; egress_refusals.go asks the nodes what they have refused
 //	nodes, the swarm  nodes.go, swarm.go, ca.go; users.go, users_update.go; backups.go; webhooks.go
 //	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go
 //	secrets, configs  secrets.go, configs.go; content.go: what they share, including rotation

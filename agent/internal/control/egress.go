@@ -2,8 +2,6 @@ package control
 
 import (
 	"fmt"
-	"maps"
-	"net/http"
 	"net/netip"
 	"strings"
 
@@ -15,50 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// This file guards a service's egress list against changes. Nodes enforce the list, and egress_refusals.go asks them
-// what they have refused.
-
-// forClient returns the backend for a request that carries the specs of services.
-func (b *Backend) forClient(r *http.Request) *Backend {
-	own := *b
-	own.ignoresEgress = !strings.Contains(r.UserAgent(), egresslist.UserAgentToken)
-	return &own
-}
-
-// keepEgress gives the next spec of a stack's service its present list, if the client may have left that out only
-// because it ignores x-egress. It returns a warning if it does. present may be nil.
-func (b *Backend) keepEgress(next *swarm.ServiceSpec, present map[string]string) []string {
-	list, had := present[egresslist.Label]
-	_, has := next.Labels[egresslist.Label]
-	if !b.ignoresEgress || !had || has || present[state.LabelStack] == "" {
-		return nil
-	}
-	labels := map[string]string{egresslist.Label: list}
-	maps.Copy(labels, next.Labels)
-	next.Labels = labels
-	return warnings(fmt.Sprintf("warning: service %s keeps its egress list, because this client ignores x-egress. To "+
-		"change or remove the list, use `meshswarm deploy`", next.Name))
-}
-
-// keepStackEgress is keepEgress for a submitted deploy. A list that a queued deploy is about to set counts as present.
-func (b *Backend) keepStackEgress(v state.View, d *state.Deploy) (notes []string) {
-	present := map[string]map[string]string{}
-	for _, s := range servicesOf(v, d.Stack) {
-		present[s.Spec.Name] = s.Spec.Labels
-	}
-	for _, queued := range v.Deploys(d.Stack) {
-		for _, s := range queued.Services {
-			if queued.Unfinished() && s.Spec.Labels[egresslist.Label] != "" {
-				present[s.Spec.Name] = s.Spec.Labels
-			}
-		}
-	}
-	for i := range d.Services {
-		spec := &d.Services[i].Spec
-		notes = append(notes, b.keepEgress(spec, present[spec.Name])...)
-	}
-	return notes
-}
+// This file checks a service's egress list. Nodes enforce the list, and egress_refusals.go asks them what they have
+// refused.
 
 // lostEgressWarning warns if a rollback returns to a spec from before the service had a list.
 func lostEgressWarning(s, old *state.Service, rollback bool) []string {
@@ -70,7 +26,7 @@ func lostEgressWarning(s, old *state.Service, rollback bool) []string {
 
 // checkEgress refuses a service whose tasks could get around their list, or around their stack's confinement.
 func checkEgress(s *state.Service) error {
-	if err := validate.Egress(&s.Spec); err != nil { // keepEgress may have added the list
+	if err := validate.Egress(&s.Spec); err != nil { // keepProtection may have added the list
 		return err
 	}
 	if why := whyNotConfinable(&s.Spec); why != "" && s.Confinement.PublicOnly {

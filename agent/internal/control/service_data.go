@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Only `meshswarm deploy` turns a project's directories into volumes, and keeps unnamed volumes. Any other client that
-// deploys the same file would give the tasks empty directories in their place.
+// Only `meshswarm deploy` turns a project's directories into volumes. Any other client that deploys the same file would
+// give the tasks empty directories in their place.
 
 const textOtherClient = "`docker stack deploy` does that by accident: use `meshswarm deploy` instead"
 
@@ -45,9 +45,8 @@ func checkDataStays(v state.View, s, old *state.Service, rollback bool) (warning
 	}
 	if p, found := droppedUnnamed(v, &s.Spec, &old.Spec); found {
 		return nil, apierr.Invalid("service %s would get an empty directory at %s in place of volume %s, because the "+
-			"update drops the label %s. %s. Or give the service that label (under deploy.labels, or with "+
-			"--label-add): true keeps the files, and false starts without them",
-			s.Spec.Name, p.Path, p.Volume, state.LabelKeepUnnamed, textOtherClient)
+			"update drops the label %s: set it to true to keep the files, or to false to start without them",
+			s.Spec.Name, p.Path, p.Volume, state.LabelKeepUnnamed)
 	}
 	return nil, nil
 }

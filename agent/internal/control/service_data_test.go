@@ -72,9 +72,9 @@ func TestDataStays(t *testing.T) {
 	}
 }
 
-// TestUpdateOfAnotherClient: Docker's client sends the file as it is written, without its volume and its site.
+// TestUpdateOfAnotherClient: Docker's client sends the file as it is written, without its volume.
 func TestUpdateOfAnotherClient(t *testing.T) {
-	store, old := state.New(), dataService(projectVolume(), state.LabelWeb+"=notes.test:80")
+	store, old := state.New(), dataService(projectVolume())
 	if err := store.Apply(1, state.Batch{Ops: []state.Op{
 		{Action: state.Create, Object: &state.Cluster{ID: "swarm", Level: state.Level}},
 		{Action: state.Create, Object: old},
@@ -88,23 +88,6 @@ func TestUpdateOfAnotherClient(t *testing.T) {
 	}
 	_, err := update(dataService(bindAt("/pg")))
 	wantRefusal(t, "by accident", err, "use `meshswarm deploy` instead")
-	done, err := update(dataService(bindAt("/pg"), state.LabelReplaceVolume+"=/pg"))
-	if err != nil || !strings.Contains(strings.Join(done.Warnings, "\n"), "no longer has the site notes.test") {
-		t.Errorf("on purpose: %+v, %v", done, err)
-	}
-}
-
-func TestRemovedSitesAreNoted(t *testing.T) {
-	old := siteService("a", "a.test:80 a.test/api:81 moved.test:80 spare.test:80,standby")
-	v := siteView(t, old, siteService("b", "moved.test:80,standby"))
-	for sites, want := range map[string]string{
-		"a.test:90 a.test/api:81,standby": "",
-		"a.test:80":                       "no longer has the site a.test/api;",
-		"":                                "no longer has the sites a.test, a.test/api;",
-	} {
-		got := strings.Join(removedSites(v, siteService("a", sites), old), "\n")
-		if (got == "") != (want == "") || !strings.Contains(got, want) {
-			t.Errorf("%q: got %q, want %q", sites, got, want)
-		}
-	}
+	_, err = update(dataService(bindAt("/pg"), state.LabelReplaceVolume+"=/pg"))
+	wantRefusal(t, "on purpose", err, "")
 }

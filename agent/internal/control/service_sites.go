@@ -256,34 +256,6 @@ func siteWarnings(v state.View, s, old *state.Service) []string {
 		lowest, strings.Join(unable, ", "), state.AllowPorts(uint32(lowest)))}
 }
 
-// removedSites warns of the sites that an update takes off the swarm. A route that another service has, even on
-// standby, is only moving.
-func removedSites(v state.View, s, old *state.Service) []string {
-	var routes []string
-	for _, was := range old.Sites() {
-		hasRoute := func(o *state.Service) bool {
-			return slices.ContainsFunc(o.Sites(), func(site state.Site) bool { return site.Route() == was.Route() })
-		}
-		takesOver := func(o *state.Service) bool { return o.ID != s.ID && hasRoute(o) }
-		if !was.Standby && !hasRoute(s) && !slices.ContainsFunc(v.Services(), takesOver) {
-			routes = append(routes, was.Route())
-		}
-	}
-	if len(routes) == 0 {
-		return nil
-	}
-	what := "site"
-	if len(routes) > 1 {
-		what = "sites"
-	}
-	remedy := "run `meshswarm service rollback " + s.Spec.Name + "`"
-	if s.Spec.Labels[state.LabelStack] != "" {
-		remedy = "run `meshswarm deploy` with x-web in its Compose file; `docker stack deploy` ignores that key"
-	}
-	return warnings(fmt.Sprintf("service %s no longer has the %s %s; if you did not mean that, %s", s.Spec.Name, what,
-		strings.Join(routes, ", "), remedy))
-}
-
 // siteWith returns a site of a service that uses a secret or config, if there is one.
 func siteWith(s *state.Service, o state.Content) (found state.Site, ok bool) {
 	if o.Kind() != state.KindSecret {

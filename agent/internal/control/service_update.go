@@ -63,10 +63,11 @@ func (b *Backend) UpdateService(
 			return nil, err
 		}
 		var kept []string
-		if !rollback {
-			kept = b.keepEgress(&s.Spec, old.Spec.Labels)
+		if rollback {
+			state.KeepProjectBinds(&s.Spec, &old.Spec)
+		} else if kept, err = b.keepProtection(&s.Spec, &old.Spec); err != nil {
+			return nil, err
 		}
-		state.KeepProjectBinds(&s.Spec, &old.Spec)
 		s.RegistryAuth = cmp.Or(auth, authFrom(old, opts))
 		if err := b.checkService(v, s, old); err != nil {
 			return nil, err
@@ -94,12 +95,7 @@ func (b *Backend) UpdateService(
 
 // updateWarnings returns what the user should know about a valid change of a service from old to s.
 func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback bool) []string {
-	var removed []string
-	if b.action == nil { // the plan of a deploy has already named the sites that it removes
-		removed = removedSites(v, s, old)
-	}
 	return slices.Concat(
-		removed,
 		volumeWarnings(v, s, old),
 		siteWarnings(v, s, old),
 		keyWarnings(v, s),
@@ -107,7 +103,6 @@ func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback b
 		confinementWarnings(s),
 		confinedEgressWarning(s),
 		lostEgressWarning(s, old, rollback),
-		b.lostProbesWarning(s, old),
 		b.deployerWarnings(v, s),
 	)
 }

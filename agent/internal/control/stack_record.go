@@ -45,9 +45,9 @@ func amendRecord(history []*state.Deploy, sent *state.StackRecord) []state.Op {
 	return []state.Op{updateOp(last)}
 }
 
-// OlderDefaults returns, by stack, the names of today's defaults that it lacks. It leaves out the stacks that only
-// Docker's command has deployed, and cannot know what only the files say: the paths of a project, and whether they
-// have chosen a site's stop-first order.
+// OlderDefaults returns, by stack, the names of the defaults that only --adopt-defaults gives it. It leaves out the
+// stacks that only Docker's command has deployed, and cannot know what only the files say: the paths of a project, and
+// whether they have chosen a site's stop-first order.
 func OlderDefaults(v state.View) map[string][]string {
 	older := map[string][]string{}
 	for _, history := range histories(v) {
@@ -73,9 +73,6 @@ func lackedDefaults(v state.View, last *state.Deploy) (lacks []string) {
 	}
 	stack := defaults.Existing(last.Record, deployed, nil)
 	stack.Safe = last.Safe
-	if !last.Safe {
-		lacks = append(lacks, defaults.SafeDeploys.Name)
-	}
 	for _, spec := range deployed {
 		for _, d := range stack.Lacks(spec) {
 			lacks = append(lacks, d.Name)

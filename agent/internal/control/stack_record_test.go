@@ -49,7 +49,7 @@ func TestOlderDefaults(t *testing.T) {
 		service("of5", "names,slow-start,peers,binds"), &state.Deploy{Stack: "of5", Number: 1, Safe: true},
 		service("today", ""), &state.Deploy{Stack: "today", Number: 1, Record: &state.StackRecord{Defaults: 6}},
 		service("docker", ""))
-	if d := cmp.Diff(map[string][]string{"of4": {"peers", "safe-deploys"}}, OlderDefaults(v)); d != "" {
+	if d := cmp.Diff(map[string][]string{"of4": {"peers"}}, OlderDefaults(v)); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }

@@ -40,8 +40,6 @@ type Report struct {
 	Lacks, Held []string
 	// Adopts has those changes for a stack that has today's defaults, or is getting them.
 	Adopts []string
-	// NeedsDefaults is set if the project cannot be deployed without today's defaults.
-	NeedsDefaults bool
 	// NewDevices has the services that get devices by defaults.Devices, or would if their stack had that default.
 	NewDevices []string
 	// Written has the seeded volumes in which tasks have written. The nodes know that sooner than the managers.

@@ -69,7 +69,7 @@ func (a *adapter) findPlaces() {
 			a.leftOut = append(a.leftOut, b)
 			continue
 		}
-		if a.lacksCode(b) && !a.mustAdopt(b.Path, "is mounted, and keeps what tasks write") {
+		if a.lacksCode(b) && !a.adopts(b.Path, "is mounted, and keeps what tasks write") {
 			a.refuseCode(b)
 			continue
 		}

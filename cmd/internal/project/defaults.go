@@ -32,12 +32,6 @@ func (a *adapter) hold(p *place, format string, args ...any) {
 	}
 }
 
-// mustAdopt is adopts for a form that a deploy cannot keep.
-func (a *adapter) mustAdopt(path, change string) bool {
-	a.NeedsDefaults = true
-	return a.adopts(path, change)
-}
-
 // plainChange says what today's defaults do to a path that is deployed as a plain archive.
 func (a *adapter) plainChange(p *place) string {
 	if a.isWritten(p) && p.As == "" {
@@ -52,7 +46,7 @@ func (a *adapter) staysPlain(p *place) bool {
 	if !a.wasSentPlain(p.Path) {
 		return false
 	}
-	return isMissing(p.Source) || !a.mustAdopt(p.Path, a.plainChange(p))
+	return isMissing(p.Source) || !a.adopts(p.Path, a.plainChange(p))
 }
 
 // startsReceiving reports whether the plain volume of a place gets the checkout's tracked files from now on. As long as

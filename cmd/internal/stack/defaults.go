@@ -90,27 +90,12 @@ func (plan *stackPlan) decideDefaults() {
 	}
 	asked := plan.stack.SafeDeploys
 	plan.before.OptedOut = asked != nil && !*asked
-	plan.before.Safe = plan.isSafe(plan.before)
+	plan.before.Safe = !plan.before.OptedOut
 	plan.defaults = plan.before
 	if plan.o.adopt {
 		plan.defaults = plan.before.Adopted()
-		plan.defaults.Safe = plan.isSafe(plan.defaults)
 	}
 	plan.safe = plan.defaults.Safe
-}
-
-// isSafe reports whether the deploy is safe with some defaults. With older ones, a stack keeps the setting of its last
-// deploy.
-func (plan *stackPlan) isSafe(with defaults.Stack) bool {
-	switch {
-	case plan.stack.SafeDeploys != nil:
-		return *plan.stack.SafeDeploys
-	case with.Has(defaults.SafeDeploys):
-		return true
-	case len(plan.history) > 0:
-		return plan.history[len(plan.history)-1].Safe
-	}
-	return len(plan.have.services) == 0
 }
 
 // applyDefaults gives the services the labels that their files leave out.
@@ -180,9 +165,9 @@ func (plan *stackPlan) whyHeld(ctx context.Context, d *defaults.Default, s *comp
 		return "", err
 	case d == defaults.ImageVolumes && !plan.replacesTasks(s, have):
 		paths, err := plan.droppedPaths(ctx, have)
-		if len(paths) > 0 { // the label would end the warnings about them
-			return fmt.Sprintf("its next tasks start without what the running ones have written to %s: %s", paths[0],
-				plan.saveDropped(s.Spec.Name, paths[0])), nil
+		if len(paths) > 0 { // with the label, checkDropped would let a later deploy lose them
+			return fmt.Sprintf("its next tasks start without what the running ones have written to %s: save it with "+
+				"`%s`", paths[0], ownapi.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer)), nil
 		}
 		return "", err
 	}

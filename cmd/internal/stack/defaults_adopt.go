@@ -1,19 +1,13 @@
 package stack
 
 import (
-	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
-
-	"github.com/docker/docker/api/types/mount"
-	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // This file tells the user what today's defaults would change for an older stack, or do change with --adopt-defaults.
@@ -26,10 +20,7 @@ type newerDefault struct {
 
 func (n newerDefault) String() string {
 	const mostNamed = 3
-	switch count := len(n.services); {
-	case count == 0:
-		return n.Name + ": " + n.Effect
-	case count > mostNamed:
+	if count := len(n.services); count > mostNamed {
 		return fmt.Sprintf("%s for %d services: %s", n.Name, count, n.Effect)
 	}
 	return n.Name + " for " + enumerate(n.services) + ": " + n.Effect
@@ -39,9 +30,6 @@ func (n newerDefault) String() string {
 func (plan *stackPlan) newerDefaults() (all []newerDefault) {
 	if plan.before.Defaults >= defaults.Today {
 		return nil
-	}
-	if !plan.before.Safe && !plan.before.OptedOut {
-		all = append(all, newerDefault{Default: defaults.SafeDeploys})
 	}
 	for _, d := range defaults.OfServices {
 		newer := newerDefault{Default: d}
@@ -79,7 +67,11 @@ func (plan *stackPlan) explainDefaults() {
 			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", text)
 		}
 	}
-	for _, text := range slices.Concat(plan.held, plan.o.paths.Held) {
+	held := plan.o.paths.Held
+	if plan.o.adopt || plan.o.DryRun { // otherwise these services simply stay as they are
+		held = slices.Concat(plan.held, held)
+	}
+	for _, text := range held {
 		plan.note("%s", text)
 	}
 	if !plan.o.adopt {
@@ -134,31 +126,4 @@ func (plan *stackPlan) noteOlderSites() {
 			"running only once. If it does not, add %s under deploy.labels", at(s), s.Spec.Name,
 			strings.Join(labels, " and "))
 	}
-}
-
-// checkAdopted refuses to adopt defaults in a deploy that replaces tasks whose files no later task gets.
-func (plan *stackPlan) checkAdopted(ctx context.Context, s *compose.Service) error {
-	if !plan.o.adopt {
-		return nil
-	}
-
-	paths, err := plan.lostPaths(ctx, s)
-	when := " in a deploy without --adopt-defaults"
-	if plan.o.paths.NeedsDefaults { // there can be no such deploy, so the remedy has to count in this one
-		when = ""
-		paths = slices.DeleteFunc(paths, func(at string) bool { return hasNamedVolumeAt(&s.Spec, at) })
-	}
-	if len(paths) == 0 {
-		return err
-	}
-
-	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s: "+
-		"%s%s, or give it the label %s=false if the files do not matter; nothing was changed", at(s), s.Spec.Name,
-		paths[0], plan.saveDropped(s.Spec.Name, paths[0]), when, state.LabelKeepUnnamed)
-}
-
-func hasNamedVolumeAt(spec *swarm.ServiceSpec, target string) bool {
-	return slices.ContainsFunc(spec.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool {
-		return m.Type == mount.TypeVolume && m.Source != "" && path.Clean(m.Target) == target
-	})
 }

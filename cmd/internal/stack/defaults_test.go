@@ -59,9 +59,10 @@ func planAndExplain(t *testing.T, plan *stackPlan) {
 	plan.explainDefaults()
 }
 
-func TestAdoptingKeepsData(t *testing.T) {
+func TestEveryDeployProtectsData(t *testing.T) {
 	const volume = "a: {image: 'a:1', volumes: ['data:/data'], deploy: {replicas: 2}}"
-	const plain, job = "a: {image: 'a:1'}", "a: {image: 'a:1', deploy: {mode: replicated-job}}"
+	const plain = "a: {image: 'a:1'}"
+	const job = "a: {image: 'a:1', volumes: ['data:/data'], deploy: {mode: replicated-job}}"
 	on := func(nodes ...string) ownapi.Stats {
 		return ownapi.Stats{Volumes: []state.ServiceVolume{{Name: "s_data", Nodes: nodes}}}
 	}
@@ -87,47 +88,26 @@ func TestAdoptingKeepsData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			plan, said := c.plan(t)
-			plan.o.adopt = true
+			plan.o.DryRun = true
 			planAndExplain(t, plan)
 			gets := c.of.In(plan.stack.Services[0].Spec.Labels) != ""
 			if gets != (c.held == "") || !strings.Contains(said.String(), c.held) {
 				t.Errorf("it gets the default: %t\n%s", gets, said)
 			}
-			if record := plan.record(); record.Defaults != defaults.Today || len(record.Exceptions) > 0 {
-				t.Errorf("the record is %+v", record)
+			if !plan.safe {
+				t.Error("a failure of the deploy would not be undone")
 			}
 		})
 	}
-	plan, _ := deployCase{"a: {image: 'a:2'}", plain, nil, dropped}.plan(t)
-	plan.o.adopt = true
-	planAndExplain(t, plan)
-	if err := plan.checkAdopted(t.Context(), &plan.stack.Services[0]); err == nil {
-		t.Error("adopting replaces a task with the only copy of its files")
-	}
 }
 
-// A stack that cannot be deployed without today's defaults has to be able to follow the remedy while it adopts them.
-func TestAdoptingWithNamedVolume(t *testing.T) {
-	const running, named = "a: {image: 'a:1'}", "a: {image: 'a:1', volumes: ['data:/html']}"
-	dropped := ownapi.Stats{Paths: []state.NodePath{
-		{DataPath: state.DataPath{Kind: state.PathDropped, Path: "/html", Service: "s_a"}},
-	}}
-	for _, c := range []struct {
-		files                    string
-		needsDefaults, isRefused bool
-	}{
-		{files: named, isRefused: true},
-		{files: named, needsDefaults: true},
-		{files: "a: {image: 'a:2'}", needsDefaults: true, isRefused: true},
-	} {
-		plan, _ := deployCase{files: c.files, running: running, stats: dropped}.plan(t)
-		plan.o.adopt = true
-		plan.o.paths.NeedsDefaults = c.needsDefaults
-		planAndExplain(t, plan)
+func TestAdoptingEndsExceptions(t *testing.T) {
+	plan, _ := deployCase{files: "a: {image: 'a:1'}", running: "a: {image: 'a:1'}"}.plan(t)
+	plan.o.adopt = true
+	planAndExplain(t, plan)
 
-		if err := plan.checkAdopted(t.Context(), &plan.stack.Services[0]); (err != nil) != c.isRefused {
-			t.Errorf("%+v: checkAdopted returns %v", c, err)
-		}
+	if record := plan.record(); record.Defaults != defaults.Today || len(record.Exceptions) > 0 {
+		t.Errorf("the record is %+v", record)
 	}
 }
 
@@ -140,9 +120,9 @@ func TestOlderStackNamesWhatItLacks(t *testing.T) {
 		want           []string
 	}{
 		"a deploy":  {files: plain, running: plain, want: []string{"Stack s has older defaults: --dry-run"}},
-		"a dry run": {files: plain, running: plain, dryRun: true, want: []string{"safe-deploys: ", "peers for s_a: "}},
+		"a dry run": {files: plain, running: plain, dryRun: true, want: []string{"peers for s_a: "}},
 		"a first site": {files: site, running: plain,
-			want: []string{"add meshswarm.update.order=auto and meshswarm.update.probe=true under deploy.labels"}},
+			want: []string{"add meshswarm.update.order=auto under deploy.labels"}},
 		"today's defaults": {files: site, running: plain, record: &state.StackRecord{Defaults: defaults.Today}},
 		"a new stack":      {files: site},
 	} {

@@ -37,7 +37,7 @@ func TestDeployResumes(t *testing.T) {
 	}
 }
 
-// New stacks and new services are probed. Existing ones are only when the files ask for it.
+// Sites are probed unless the files opt out, whatever the stack's last deploy was.
 func TestWhoIsProbed(t *testing.T) {
 	const site = "a: {image: a, x-web: 'a.test:80'}"
 	const probed = "a: {image: a, x-web: 'a.test:80', deploy: {labels: {meshswarm.update.probe: 'true'}}}"
@@ -49,7 +49,7 @@ func TestWhoIsProbed(t *testing.T) {
 	}{
 		{what: "a safe stack", files: site, running: site, safe: true, want: "true"},
 		{what: "a new service of an older stack", files: site, running: "b: {image: b}", want: "true"},
-		{what: "an existing service", files: site, running: site},
+		{what: "an existing service", files: site, running: site, want: "true"},
 		{what: "one that was created with probes", files: site, running: probed, want: "true"},
 		{what: "opted out", files: site, running: probed, asked: new(false)},
 		{what: "its own label", files: strings.Replace(probed, "true", "false", 1), safe: true, want: "false"},

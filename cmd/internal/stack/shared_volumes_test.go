@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/sched"
 )
 
@@ -38,6 +39,7 @@ volumes: {html: , data: }
 			for _, s := range stack.Services {
 				if label, there := tc.have[s.Spec.Name]; there {
 					s.Spec.Labels = map[string]string{sched.LabelLinkedVolumes: label}
+					defaults.New().Apply(&s.Spec, defaults.OfServices)
 					plan.have.services[s.Spec.Name] = swarm.Service{Spec: s.Spec}
 				}
 			}

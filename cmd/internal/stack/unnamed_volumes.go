@@ -73,42 +73,39 @@ func (plan *stackPlan) renewUnnamed(ctx context.Context, spec, old *swarm.Servic
 	return nil
 }
 
-// warnDropped names the unnamed volumes that running tasks have, and that the tasks of this deploy will not get.
-func (plan *stackPlan) warnDropped(ctx context.Context, s *compose.Service) error {
-	paths, err := plan.lostPaths(ctx, s)
-	for _, dropped := range paths {
-		fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s: its new tasks start without what "+
-			"the running ones have written to %s; if that matters, %s", at(s), s.Spec.Name, dropped,
-			plan.saveDropped(s.Spec.Name, dropped))))
-	}
-	return err
-}
-
-// saveDropped is the remedy for a path whose files end with their task.
-func (plan *stackPlan) saveDropped(service, at string) string {
-	return fmt.Sprintf("first save it with `%s`, and mount a named volume there",
-		ownapi.SaveCommand(service, at, plan.o.deployer))
-}
-
-// lostPaths returns the droppedPaths of a service whose tasks the deploy replaces, unless the user has given them up.
-func (plan *stackPlan) lostPaths(ctx context.Context, s *compose.Service) ([]string, error) {
+// checkDropped refuses to replace tasks whose unnamed volumes no later task gets, as after `docker stack deploy`,
+// unless the user has given up their files.
+func (plan *stackPlan) checkDropped(ctx context.Context, s *compose.Service) error {
 	have, exists := plan.have.services[s.Spec.Name]
 	isGivenUp := plan.o.renewUnnamed || s.Spec.Labels[state.LabelKeepUnnamed] == "false"
 	if !exists || isGivenUp || !plan.replacesTasks(s, &have.Spec) {
-		return nil, nil
+		return nil
 	}
-	return plan.droppedPaths(ctx, &have.Spec)
+
+	paths, err := plan.droppedPaths(ctx, &have.Spec)
+	meant := state.ReplacedVolumes(s.Spec.Labels)
+	paths = slices.DeleteFunc(paths, func(at string) bool { return slices.Contains(meant, at) })
+	if len(paths) == 0 {
+		return err
+	}
+
+	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s. Save "+
+		"what matters with `%s`, and then add the label %s=%s under deploy.labels; nothing was changed", at(s),
+		s.Spec.Name, enumerate(paths), ownapi.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer),
+		state.LabelReplaceVolume, strings.Join(slices.Concat(meant, paths), ","))
 }
 
-// droppedPaths returns where the running tasks of a service have unnamed volumes that no later task gets.
+// droppedPaths returns where the running tasks of a service have unnamed volumes that no later task gets, apart from
+// caches. A job is meant to start anew.
 func (plan *stackPlan) droppedPaths(ctx context.Context, have *swarm.ServiceSpec) (paths []string, _ error) {
 	keepsThem := have.Labels[state.LabelUnnamedGeneration] != ""
-	if keepsThem {
+	isGivenUp := have.Labels[state.LabelKeepUnnamed] == "false" || state.ModeOf(have.Mode).Job()
+	if keepsThem || isGivenUp {
 		return nil, nil
 	}
 	stats, err := plan.stats(ctx)
 	for _, p := range stats.Paths {
-		isDropped := p.Kind == state.PathDropped && p.Service == have.Name
+		isDropped := p.KindFor(have) == state.DataDropped
 		if isDropped && !state.IsBelowProject(have.TaskTemplate.ContainerSpec, p.Path) {
 			paths = append(paths, p.Path)
 		}

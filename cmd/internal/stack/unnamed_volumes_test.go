@@ -1,6 +1,7 @@
 package stack
 
 import (
+	"cmp"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -58,26 +59,33 @@ func TestRenewalReplacesTasksOnce(t *testing.T) {
 	}
 }
 
-func TestWarningOfDroppedVolume(t *testing.T) {
-	dropped := state.DataPath{Kind: state.PathDropped, Path: "/var/www/html", Service: "s_a"}
-	kept := state.DataPath{Kind: state.PathKept, Path: "/var/www/html", Service: "s_a"}
+func TestDeployDropsNoFiles(t *testing.T) {
+	const job = "a: {image: 'a:1', deploy: {mode: replicated-job}}"
+	dropped := state.DataPath{Kind: state.PathDropped, Path: "/html", Service: "s_a"}
+	kept := state.DataPath{Kind: state.PathKept, Path: "/html", Service: "s_a"}
+	cache := state.DataPath{Kind: state.PathDropped, Path: "/var/cache/a", Service: "s_a"}
+	labelled := func(label string) string { return "a: {image: 'a:2', deploy: {labels: [" + label + "]}}" }
+
 	for _, c := range []struct {
-		what, files string
-		path        state.DataPath
-		warns       bool
+		what, files, running string
+		path                 state.DataPath
+		isRefused            bool
 	}{
-		{what: "an update", files: "a: {image: 'a:2'}", path: dropped, warns: true},
+		{what: "an update", files: "a: {image: 'a:2'}", path: dropped, isRefused: true},
+		{what: "an empty volume", files: "a: {image: 'a:1', volumes: ['data:/html']}", path: dropped, isRefused: true},
 		{what: "no new tasks", files: "a: {image: 'a:1'}", path: dropped},
 		{what: "an adopted volume", files: "a: {image: 'a:2'}", path: kept},
+		{what: "a cache", files: "a: {image: 'a:2'}", path: cache},
+		{what: "a job", files: strings.Replace(job, "a:1", "a:2", 1), running: job, path: dropped},
+		{what: "the remedy", files: labelled(state.LabelReplaceVolume + "=/html"), path: dropped},
+		{what: "another path", files: labelled(state.LabelReplaceVolume + "=/x"), path: dropped, isRefused: true},
+		{what: "no kept volumes", files: labelled(state.LabelKeepUnnamed + "=false"), path: dropped},
 	} {
-		var said strings.Builder
-		plan := planWithPaths(t, c.files, "a: {image: 'a:1'}", c.path)
-		plan.p.Err = &said
-		if err := plan.warnDropped(t.Context(), &plan.stack.Services[0]); err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(said.String(), "meshswarm cp s_a:/var/www/html") != c.warns {
-			t.Errorf("%s: %q", c.what, &said)
+		plan := planWithPaths(t, c.files, cmp.Or(c.running, "a: {image: 'a:1'}"), c.path)
+
+		err := plan.checkDropped(t.Context(), &plan.stack.Services[0])
+		if (err != nil) != c.isRefused || (err != nil && !strings.Contains(err.Error(), "meshswarm cp s_a:/html")) {
+			t.Errorf("%s: got %v, want a refusal: %t", c.what, err, c.isRefused)
 		}
 	}
 }

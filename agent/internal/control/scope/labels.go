@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
@@ -30,7 +31,7 @@ var (
 		state.LabelVolumeBackup, state.LabelVolumeOffSiteEvery, state.LabelVolumeOffSiteKeep, state.LabelVolumeWAL,
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
-		state.LabelUpdateSnapshot, state.LabelTemporary, devices.ProblemsLabel,
+		state.LabelUpdateSnapshot, state.LabelTemporary, devices.ProblemsLabel, validate.LabelAllowRemoval,
 		state.LabelProjectBinds, // backups of paths go only to the swarm's store, which no deployer reads
 		egresslist.Label,        // it only narrows what a task reaches
 		state.LabelAliases,      // they apply only in the stack's own networks

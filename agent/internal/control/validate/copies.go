@@ -46,7 +46,7 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 	s, c := &state.Service{Spec: *spec}, spec.TaskTemplate.ContainerSpec
 	_, limited := state.VolumeWait(s)
 	switch network := state.OwnNetworkOf(&spec.TaskTemplate); {
-	case len(state.LocalVolumes(c)) == 0 && !hasDataInUnnamed(spec):
+	case !HasVolumesToCopy(spec):
 		return apierr.Invalid("the service asks for copies, but mounts no named volume on a node's own disk: bind " +
 			"mounts and the volumes of other drivers are not copied")
 	case s.Mode().PerNode():

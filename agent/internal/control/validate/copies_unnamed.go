@@ -11,6 +11,11 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// HasVolumesToCopy reports whether a service has volumes that can be replicated.
+func HasVolumesToCopy(spec *swarm.ServiceSpec) bool {
+	return len(state.LocalVolumes(spec.TaskTemplate.ContainerSpec)) > 0 || hasDataInUnnamed(spec)
+}
+
 // hasDataInUnnamed reports whether a service without a named volume probably has its data in unnamed volumes that it
 // keeps. That is not so if it writes to storage which is never copied, unless that is beside a database's own files.
 func hasDataInUnnamed(spec *swarm.ServiceSpec) bool {
