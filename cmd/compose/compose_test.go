@@ -59,7 +59,14 @@ func loaded(t *testing.T, file string) []byte {
 	if err != nil {
 		return []byte("error: " + strings.ReplaceAll(err.Error(), dir, "DIR") + "\n")
 	}
-	stack.Files = nil
+	stack.Files, stack.Cautions, stack.Inactive = nil, nil, nil // only a deploy reads these, and the gaps
+	for i := range stack.Services {
+		stack.Services[i].Gaps, stack.Services[i].Unmet = nil, nil
+	}
+	for i := range stack.Configs {
+		stack.Configs[i].Gaps = nil
+	}
+
 	text, err := json.Marshal(stack)
 	if err != nil {
 		t.Fatal(err)

@@ -143,8 +143,8 @@ func (s *sourceFiles) correct(name, read, value string) error {
 	}
 	key := [2]string{name, read}
 	if other, there := s.included[key]; there && other != value {
-		return fmt.Errorf("variable %s of two included files would be truncated at its \"$\": write it in single quotes",
-			name)
+		return fmt.Errorf("variable %s of two included files would be truncated at its \"$\": write it in "+
+			"single quotes", name)
 	}
 	s.included[key] = value
 	return nil

@@ -111,7 +111,8 @@ func checkOwnKeys(f *sourceFile, doc *yaml.Node) (wrong []error) {
 	}
 
 	walk = func(n *yaml.Node, path []string) {
-		switch n = resolved(n); n.Kind {
+		n = resolved(n)
+		switch n.Kind {
 		case yaml.ScalarNode:
 			if key, value, has := strings.Cut(n.Value, "="); has && len(path) > 2 && path[len(path)-1] == "labels" {
 				check(n.Line, key, &yaml.Node{Value: value}, path)

@@ -32,9 +32,9 @@ type Stack struct {
 	// Notes are for a dry run: keys without effect, variables that are not set. Each has its file and line.
 	Notes []string
 	// Cautions are the few notes that a deploy prints, too.
-	Cautions []string `json:"-"`
+	Cautions []string
 	// Inactive are the names, in the swarm, of the services whose profiles are not enabled.
-	Inactive []string `json:"-"`
+	Inactive []string
 	// Files are the files that were read; "-" is the standard input.
 	Files []string
 }
@@ -68,9 +68,9 @@ type Service struct {
 	// BacksUpAll is set if the user has asked for a backup of all the service's data.
 	BacksUpAll bool
 	// Gaps are its values that lack something.
-	Gaps []Gap `json:"-"`
+	Gaps []Gap
 	// Unmet are the notes on what it asks for and does not get, and without which its tasks may fail.
-	Unmet []string `json:"-"`
+	Unmet []string
 }
 
 // The conditions of a Dependency that the command treats specially.
@@ -108,7 +108,7 @@ type Config struct {
 	External bool
 	Spec     swarm.ConfigSpec
 	// Gaps are those in its content.
-	Gaps []Gap `json:"-"`
+	Gaps []Gap
 }
 
 // Volume is a cluster volume: storage of a CSI plugin.

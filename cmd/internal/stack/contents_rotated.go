@@ -37,9 +37,9 @@ func (plan *stackPlan) planRotated(ctx context.Context, k *stackContent, known [
 	}
 
 	if !exists {
-		return false, fmt.Errorf("%s%s %s has a content that `%[2]s rotate` has replaced, and the new one was removed: "+
-			"put the new content into the project, or to use the old one again, run `meshswarm %[2]s create %[3]s "+
-			"FILE`; nothing was changed", plan.contentAt(k, want.Name), k.Name, want.Name)
+		return false, fmt.Errorf("%s%s %s has a content that `%[2]s rotate` has replaced, and the new one was "+
+			"removed: put the new content into the project, or to use the old one again, run `meshswarm %[2]s "+
+			"create %[3]s FILE`; nothing was changed", plan.contentAt(k, want.Name), k.Name, want.Name)
 	}
 	if !sameDrivers(present.Spec, want) {
 		return false, fmt.Errorf("%s%s %s has another driver, but a content that `%[2]s rotate` has replaced: put the "+
