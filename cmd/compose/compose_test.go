@@ -59,14 +59,8 @@ func loaded(t *testing.T, file string) []byte {
 	if err != nil {
 		return []byte("error: " + strings.ReplaceAll(err.Error(), dir, "DIR") + "\n")
 	}
-	stack.Files, stack.Cautions, stack.Inactive = nil, nil, nil // only a deploy reads these, and the gaps
-	for i := range stack.Services {
-		stack.Services[i].Gaps, stack.Services[i].Unmet = nil, nil
-	}
-	for i := range stack.Configs {
-		stack.Configs[i].Gaps = nil
-	}
-
+	stack.Files = nil
+	dropDeployHints(stack)
 	text, err := json.Marshal(stack)
 	if err != nil {
 		t.Fatal(err)
@@ -82,6 +76,17 @@ func loaded(t *testing.T, file string) []byte {
 		t.Fatal(err)
 	}
 	return bytes.ReplaceAll(out.Bytes(), []byte(dir), []byte("DIR"))
+}
+
+// dropDeployHints removes what only a deploy reads, and is no part of the stack's meaning.
+func dropDeployHints(stack *Stack) {
+	stack.Cautions, stack.Inactive = nil, nil
+	for i := range stack.Services {
+		stack.Services[i].Gaps, stack.Services[i].Unmet = nil, nil
+	}
+	for i := range stack.Configs {
+		stack.Configs[i].Gaps = nil
+	}
 }
 
 // tidy removes empty values, and shows data as text.

@@ -115,6 +115,7 @@ func meaning(t *testing.T, from Source, doc *yaml.Node) string {
 		return ""
 	}
 	stack.Notes, stack.Files = nil, nil
+	dropDeployHints(stack)
 	for i := range stack.Services {
 		stack.Services[i].At, stack.Services[i].BuildAt = "", ""
 		if b := stack.Services[i].Build; b != nil {
