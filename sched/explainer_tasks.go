@@ -151,6 +151,9 @@ func (ex *explainer) whyNoEngine(n *nodeInfo, t *state.Task) reason.Message {
 // whyOver explains the last task of a place that has ended, and is not replaced.
 func (s *serviceInfo) whyOver(t *state.Task) reason.Message {
 	ended := reason.Sprintf("ended (%s%s) and is not restarted: ", t.Status.State, because(t.StatusErr()))
+	if s.hasRunOnce(t) {
+		return reason.Sprintf("%sit succeeded, and is no server; to repeat it, write `restart: always`", ended)
+	}
 	r := s.revisions[t.SpecVersion]
 	if r == nil || r.Spec.RestartPolicy == nil {
 		return reason.Sprintf("%sby its restart policy", ended)

@@ -34,6 +34,9 @@ func (s *serviceInfo) shouldRestart(t *state.Task) bool {
 	if t.Status.State == swarm.TaskStateComplete && s.service != nil && s.service.Mode().Job() {
 		return false
 	}
+	if s.hasRunOnce(t) {
+		return false
+	}
 	r := s.revisions[t.SpecVersion]
 	if r == nil || r.Spec.RestartPolicy == nil {
 		return true
@@ -70,6 +73,22 @@ func (s *serviceInfo) shouldRestart(t *state.Task) bool {
 		attempts++
 	}
 	return attempts < limit
+}
+
+// hasRunOnce reports whether a task has done the work of a service that is no server. A later site makes it one.
+func (s *serviceInfo) hasRunOnce(t *state.Task) bool {
+	if t.Status.State != swarm.TaskStateComplete || s.service == nil {
+		return false
+	}
+	return t.RanOnce() && state.MayExit(&s.service.Spec)
+}
+
+// hasServed reports whether a task of a place has turned out to be a server, if its service leaves that open.
+func (s *serviceInfo) hasServed(p state.Place) bool {
+	if s.service.Spec.Labels[state.LabelMayFinish] == "" {
+		return false
+	}
+	return slices.ContainsFunc(s.tasksIn(p), func(t *state.Task) bool { return t.Served })
 }
 
 // isAttempt reports whether a task of the history counts towards the limit of restart attempts.

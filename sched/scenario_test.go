@@ -135,6 +135,20 @@ func (s *scenario) command(f []string) string {
 		}
 		s.report(id, swarm.TaskState(f[2]), strings.Join(f[3:], " "))
 		s.settle()
+	case "served": // served SERVICE.SLOT: its node has seen that the task is a server
+		name, place, _ := strings.Cut(f[1], ".")
+		t := s.taskAt(name, place).Clone()
+		t.Served = true
+		s.apply(state.Op{Action: state.Update, Object: t, Expected: t.Modified})
+		s.settle()
+	case "servers": // prints the running tasks that are known as servers
+		var out strings.Builder
+		for _, t := range s.store.View().Tasks() {
+			if t.Served && serves(t) {
+				out.WriteString(t.ID + " is a server\n")
+			}
+		}
+		return out.String()
 	case "finish": // finish SERVICE: the job's running tasks complete
 		for _, t := range s.store.View().TasksByService(s.store.View().ServiceByName(f[1]).ID) {
 			if live(t) && t.Status.State == swarm.TaskStateRunning {

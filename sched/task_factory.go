@@ -39,6 +39,7 @@ func (tf *taskFactory) ofCurrentSpec(s *serviceInfo, p state.Place, desired swar
 		Iteration:    s.iteration(),
 		DesiredState: desired,
 		Readiness:    tf.readiness(s, p),
+		Served:       s.hasServed(p),
 		Status:       swarm.TaskStatus{Timestamp: tf.b.now, State: swarm.TaskStateNew, Message: "created"},
 	}
 	t.CreatedAt = tf.b.now // as the store will set it

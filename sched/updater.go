@@ -77,7 +77,7 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 // not for long. A task that has succeeded does not count if the restart policy does not restart it, because then the
 // service does its work once. Neither does one that has ended well in a deploy, or was stopped with its machine.
 func (u *updater) failedEarly(s *serviceInfo, t *state.Task, c swarm.UpdateConfig) bool {
-	if t.Interrupted() || u.endedWell(s, t) {
+	if t.Interrupted() || u.endedWell(s, t) || s.hasRunOnce(t) {
 		return false
 	}
 	r := s.revisions[t.SpecVersion]

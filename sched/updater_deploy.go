@@ -20,7 +20,8 @@ const firstTries = 3
 // endedWell reports whether a task of a deploy has exited with code 0, and its service is one that may.
 func (u *updater) endedWell(s *serviceInfo, t *state.Task) bool {
 	completed := t.Status.State == swarm.TaskStateComplete
-	return completed && state.MayExit(&s.service.Spec) && u.stacks.changingDeploy(s) != nil
+	mayExit := !t.Served && state.MayExit(&s.service.Spec)
+	return completed && mayExit && u.stacks.changingDeploy(s) != nil
 }
 
 // getsAnotherTry reports whether the update waits for the successor of a task that has crashed, because the task may

@@ -177,6 +177,9 @@ func (w *world) report(id string, s swarm.TaskState, message string) bool {
 	if s == swarm.TaskStateFailed || s == swarm.TaskStateRejected {
 		c.Status.Message, c.Status.Err = string(s), message
 	}
+	if message == "ran once" {
+		c.Reasons = reason.TableOf(reason.Public(message).As(reason.RanOnce))
+	}
 	if message == "rebooted" {
 		c.Status.Err = state.WhyRebooted
 	}

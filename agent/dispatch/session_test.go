@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
@@ -56,10 +57,16 @@ func TestSessionFlow(t *testing.T) {
 	if since.IsZero() {
 		t.Error("it is not stored since when the task runs")
 	}
-	n.client.Report("t2", swarm.TaskStatus{Timestamp: time.Now(), State: swarm.TaskStateRunning, Message: "still"})
+	n.client.Report("t2", swarm.TaskStatus{
+		Timestamp: time.Now(), State: swarm.TaskStateRunning, Message: "still",
+		PortStatus: state.Observed{Served: true}.PortStatus(),
+	})
 	polltest.Until(t, "next status", func() bool { return f.store.View().Task("t2").Status.Message == "still" })
 	if got := f.store.View().Task("t2").RunningAt; !got.Equal(since) {
 		t.Errorf("runs since %s, then since %s", since, got)
+	}
+	if v := f.store.View(); v.Task("t2").Served != feature.OneShots.At(v.Level()) {
+		t.Errorf("at level %d, it is stored as a server: %t", v.Level(), v.Task("t2").Served)
 	}
 
 	// Statuses of another node's task and stale ones change nothing, and the client does not keep them forever.

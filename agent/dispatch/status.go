@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -211,6 +212,9 @@ func (t *term) batchOf(reports []report) state.Batch {
 			next.AppliedAt = batch.Time
 			if st.Status.State == swarm.TaskStateRunning && next.RunningAt.IsZero() {
 				next.RunningAt = batch.Time
+			}
+			if state.ObservedOf(next.Status).Served && feature.OneShots.At(view.Level()) {
+				next.Served = true
 			}
 			if again {
 				batch.Ops[i].Object = next

@@ -200,7 +200,7 @@ func (cs *containers) hasHealthCheck(ctx context.Context, taskID string) (bool, 
 	if err != nil {
 		return false, err
 	}
-	return healthOf(found.State) != nil, nil
+	return found.State.Running && healthOf(found.State) != nil, nil
 }
 
 // unnamedVolumes implements Executor.UnnamedVolumes.

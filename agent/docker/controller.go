@@ -314,7 +314,7 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 	}
 	if !found.State.Running {
 		if exitError(found.State, nil) == nil {
-			return true, nil // Wait reports the end
+			return true, c.exitedEarly(ctx, found)
 		}
 		return true, c.ended(ctx, found.State)
 	}

@@ -210,7 +210,7 @@ func (c *controller) ended(ctx context.Context, own *container.State) error {
 // it restarts only failures and the code is 0.
 func mayBeLastTask(p *swarm.RestartPolicy, exitCode int) bool {
 	if p == nil {
-		return false
+		return exitCode == 0 // the service may have got state.LabelMayFinish since the task began
 	}
 	isLimited := p.MaxAttempts != nil && *p.MaxAttempts > 0
 	isComplete := p.Condition == swarm.RestartPolicyConditionOnFailure && exitCode == 0

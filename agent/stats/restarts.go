@@ -78,7 +78,7 @@ func endedEarly(v state.View, c state.Change) *state.Task {
 		return t
 	case swarm.TaskStateComplete:
 		s := v.Service(t.ServiceID)
-		if s == nil || s.JobStatus != nil {
+		if s == nil || s.JobStatus != nil || t.RanOnce() {
 			return nil
 		}
 		if p := s.Spec.TaskTemplate.RestartPolicy; p == nil || p.Condition == "" ||

@@ -27,6 +27,7 @@ type site struct {
 	cause                                string
 	// severalClients is set if a node has seen errors from more than one client, or cannot tell.
 	severalClients bool
+	failsProbe     bool
 
 	gatewayErrors, withoutTask ownapi.RecentFailures
 	stopped                    bool // its stack is stopped
@@ -100,6 +101,7 @@ func (s *snapshot) addSites(last *snapshot) {
 			if share.grown.Errors > 0 {
 				t.cause = max(t.cause, state.Clip(share.total.Cause, 32))
 				t.severalClients = t.severalClients || !share.total.OneClient
+				t.failsProbe = t.failsProbe || share.total.FailsProbe
 			}
 			addFailures(&t.gatewayErrors, share.total.GatewayErrors, s.time.Sub(n.at))
 			addFailures(&t.withoutTask, share.total.WithoutTask, s.time.Sub(n.at))
@@ -124,7 +126,7 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 			Route: route, ServiceID: t.service, URL: settings.URL(t.Site), Requests: t.requests, Errors: t.errors,
 			Abandoned: t.abandoned, HungTask: t.hung, Cause: t.cause, OneClient: t.errors > 0 && !t.severalClients,
 			GatewayErrors: t.gatewayErrors, WithoutTask: t.withoutTask, NeedsTask: t.Port != 0 && !t.stopped,
-			Limited: t.limited, LimitsProxy: t.limitsProxy,
+			Limited: t.limited, LimitsProxy: t.limitsProxy, FailsProbe: t.failsProbe,
 		}
 		if t.hung != "" {
 			one.Cause = ownapi.CauseTimeout

@@ -21,6 +21,8 @@
 // The error in a status is a reason.Message, so that a viewer sees the node's own words and nothing that they quote. An
 // executor builds its errors with reason.Errorf for that.
 //
+// The node decides whether a task that exits with code 0 has run once, or is a server to be restarted (exits.go).
+//
 // The node observes which ports a task listens on, and which volumes it has (ports.go). These observations travel in
 // the PortStatus of the task's status. So they arrive with the state that they belong to, and need no second channel,
 // retry or record.

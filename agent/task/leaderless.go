@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -92,6 +93,7 @@ func (r *runner) restart(ctx context.Context, o order) error {
 	why := whyWait(endedTask{
 		AssignedTask: o.task,
 		end:          r.status.State,
+		ranOnce:      r.reasons.Of(r.status.Message).Code == reason.RanOnce,
 		attempts:     r.restarts.attempts,
 		unnamed:      r.restarts.volumes,
 	}, r.w.cfg.Leaderless.Assignments())
@@ -188,7 +190,10 @@ func (r *runner) claimRestart() bool {
 	if w.contact != alone || w.stopping {
 		return false
 	}
-	r.status = swarm.TaskStatus{Timestamp: time.Now().UTC(), State: swarm.TaskStateAccepted, Message: "accepted"}
+	r.status = swarm.TaskStatus{
+		Timestamp: time.Now().UTC(), State: swarm.TaskStateAccepted, Message: "accepted",
+		PortStatus: r.lastingObservations(),
+	}
 	r.reasons = ""
 	r.restarted = true
 	r.waiting = whyRestarting

@@ -13,6 +13,7 @@ import (
 type endedTask struct {
 	state.AssignedTask
 	end      swarm.TaskState
+	ranOnce  bool   // see state.Task.RanOnce
 	attempts uint64 // how often the node has started it again after it had ended by itself
 	unnamed  unnamedVolumes
 }
@@ -67,7 +68,7 @@ func (t endedTask) policyRestarts() bool {
 	p := t.Spec.RestartPolicy
 	switch {
 	case p == nil:
-		return true
+		return !t.ranOnce
 	case p.Condition == swarm.RestartPolicyConditionNone:
 		return false
 	case p.Condition == swarm.RestartPolicyConditionOnFailure && t.end == swarm.TaskStateComplete:

@@ -104,7 +104,7 @@ func (r *runner) readiness(
 // wait calls Controller.Wait. Meanwhile it reports on which of its ports the task listens, and which probes it passes.
 // The leader needs that for the Readiness of the task's successor, and for sites that move to another port.
 func (r *runner) wait(ctx context.Context) error {
-	var began time.Time
+	began := time.Now()
 	var watched []uint16
 	var warning atomic.Pointer[string]
 	ctx = context.WithValue(ctx, warningKey{}, func(text string) {
@@ -120,6 +120,7 @@ func (r *runner) wait(ctx context.Context) error {
 		}
 		t, was := r.task(), r.status.PortStatus
 		r.lookForVolumes(ctx)
+		r.lookForServer(ctx)
 		ports := servedPorts(t)
 		if !slices.Equal(ports, watched) {
 			began, watched = time.Now(), ports
@@ -147,10 +148,15 @@ func (r *runner) wait(ctx context.Context) error {
 		if changed {
 			r.publish()
 		}
-		if r.w.cfg.Listeners == nil || (!missing() && probing) {
+
+		pause := max(time.Since(began)/10, 5*minLook)
+		switch {
+		case r.mayFinish():
+			return min(pause, maxServerLook), true
+		case r.w.cfg.Listeners == nil, !missing() && probing:
 			return 0, true
 		}
-		return min(max(time.Since(began)/10, 5*minLook), maxLook), true
+		return min(pause, maxLook), true
 	})
 }
 

@@ -203,6 +203,7 @@ func (r *runner) setWithError(ctx context.Context, to swarm.TaskState, text stri
 		Timestamp:       time.Now().UTC(),
 		State:           to,
 		ContainerStatus: r.status.ContainerStatus,
+		PortStatus:      r.lastingObservations(),
 	}
 	if !terminal(to) {
 		st.PortStatus = r.status.PortStatus

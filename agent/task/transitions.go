@@ -102,7 +102,7 @@ func (r *runner) watch(ctx context.Context, ctl Controller) error {
 func (r *runner) fail(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, errFinished):
-		return r.end(ctx, swarm.TaskStateComplete, "finished", reason.Message{})
+		return r.finish(ctx)
 	case errors.Is(err, errOrder) || ctx.Err() != nil:
 		return errOrder
 	case errors.Is(err, ErrTemporary), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):

@@ -42,6 +42,7 @@ func (l *load) translate() (*Stack, error) {
 	l.sizeNetworks()
 	l.sharedPorts()
 	l.dependencies()
+	l.markMayFinish()
 	if len(l.problems) > 0 {
 		return nil, l.withUnset(errors.Join(l.problems...))
 	}

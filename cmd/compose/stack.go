@@ -45,7 +45,8 @@ type Service struct {
 	// Spec refers to networks by name, and to secrets and configs by name without their IDs.
 	Spec swarm.ServiceSpec
 	// After are the services that this one depends on.
-	After []Dependency
+	After     []Dependency
+	mayFinish bool
 	// Build says how to build the image, nil if the file has no build section.
 	Build *Build
 	// PullPolicy is PullAlways, PullNever, PullBuild, or empty.

@@ -30,8 +30,6 @@ type verdict struct {
 	// detail says what the service waits for. warnings are problems of tasks that run anyway.
 	detail   string
 	warnings []string
-	// restarts is set if a task has exited with code 0, and is started again.
-	restarts bool
 }
 
 // hasCompleted reports whether all tasks that the service wants have completed.
@@ -162,7 +160,6 @@ func (r *run) count(s *Service, since time.Time) verdict {
 	for _, p := range places {
 		t, previous := p.current(), p.lastEnded()
 		betweenRounds := !isJob && previous != nil && r.endedWell(s, *previous)
-		v.restarts = v.restarts || (betweenRounds && !Finished(&s.Spec, &previous.Task))
 		switch {
 		case Finished(&s.Spec, &t.Task), isJob && t.Status.State == swarm.TaskStateComplete:
 			v.running++
@@ -199,22 +196,13 @@ func (r *run) count(s *Service, since time.Time) verdict {
 // endedWell reports whether a task has exited with code 0, and its service is one that may. If another service waits
 // for it to be healthy, the task must have been.
 func (r *run) endedWell(s *Service, t Task) bool {
-	if t.Status.State != swarm.TaskStateComplete || !state.MayExit(&s.Spec) {
+	if t.Status.State != swarm.TaskStateComplete || t.Served || !state.MayExit(&s.Spec) {
 		return false
 	}
 	awaitsHealth := func(c state.Condition) bool { return c.Service == s.Spec.Name && c.Is == Healthy && !c.Optional }
 	return t.Ran || !slices.ContainsFunc(r.Listed, func(l state.ListedService) bool {
 		return slices.ContainsFunc(l.After, awaitsHealth)
 	})
-}
-
-// restartNote returns the note about a service whose task has exited with code 0, and is started again.
-func restartNote(s *Service) string {
-	text := "note: service " + s.Spec.Name + " has exited with code 0, and is restarted whenever it exits"
-	if s.Spec.TaskTemplate.RestartPolicy == nil {
-		text += "; to run it only once, write `restart: on-failure`"
-	}
-	return text
 }
 
 // wantedTasks returns how many tasks of a service should run, or complete.

@@ -48,8 +48,9 @@ type Task struct {
 	Node     string
 	// Since is when it reached its state, by the clock of Swarm.Now.
 	Since time.Time
-	// Crashes is copied from state.Task.
+	// Crashes and Served are copied from state.Task.
 	Crashes int
+	Served  bool
 	// Ran is set if it is known to have reached the state running. Only500 is state.Task.AnswersOnly500.
 	Ran, Only500 bool
 }

@@ -35,9 +35,16 @@ func Attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
 
 // Finished reports whether a task has done its service's work: it has completed, and is not restarted.
 func Finished(spec *swarm.ServiceSpec, t *swarm.Task) bool {
-	condition := valueOf(spec.TaskTemplate.RestartPolicy).Condition
-	return t.Status.State == swarm.TaskStateComplete &&
-		(condition == swarm.RestartPolicyConditionNone || condition == swarm.RestartPolicyConditionOnFailure)
+	if t.Status.State != swarm.TaskStateComplete {
+		return false
+	}
+
+	policy := spec.TaskTemplate.RestartPolicy
+	if policy == nil {
+		return reason.TaskMessage(t).Code == reason.RanOnce && state.MayExit(spec)
+	}
+	return policy.Condition == swarm.RestartPolicyConditionNone ||
+		policy.Condition == swarm.RestartPolicyConditionOnFailure
 }
 
 // Reason is why a task has ended.

@@ -42,9 +42,6 @@ func (r *run) verify() bool {
 		for _, text := range v.warnings {
 			notes = append(notes, "warning: "+text)
 		}
-		if v.restarts && r.change(l.Name) != nil {
-			notes = append(notes, restartNote(s))
-		}
 		unchanged = cmp.Or(unchanged, v.failure)
 		allReady = allReady && v.ready
 		changedReady = changedReady && (v.ready || r.change(l.Name) == nil)

@@ -12,6 +12,7 @@ var table = []*Feature{
 	RotatedContents,
 	InheritedHostnames,
 	UpdateSnapshots,
+	OneShots,
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
@@ -32,6 +33,12 @@ var UnnamedCopies = &Feature{level: 7, name: "a copy of unnamed volumes", instea
 var UpdateSnapshots = &Feature{
 	level: 7, name: "the choice to update without a snapshot", Labels: []string{"meshswarm.update.snapshot"},
 	instead: "leave it out, because updates go on without one until then",
+}
+
+// OneShots are services without a restart policy that are not restarted after code 0, because they are no servers.
+var OneShots = &Feature{
+	level: 7, name: "a restart of servers only", Labels: []string{"meshswarm-stack.may-finish"},
+	instead: "write `restart: on-failure`",
 }
 
 // Generations lets a swarm that was never restored write its backups under names that the last release takes for

@@ -106,7 +106,7 @@ func runningSiteProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 		case site.Errors == 0, site.Errors < site.Requests, site.Cause == ownapi.CauseNode:
 		case site.Cause == ownapi.CauseNoTask, site.Cause == ownapi.CauseStarting:
 			early = append(early, site)
-		case site.OneClient && dependsOnRequest(site.Cause):
+		case site.OneClient && dependsOnRequest(site.Cause) && !site.FailsProbe:
 			ofOneClient = append(ofOneClient, site)
 		default:
 			failing = append(failing, site)

@@ -65,12 +65,15 @@ func TestClientsRaiseNoAlarm(t *testing.T) {
 		site ownapi.SiteStats
 		want string
 	}{
-		"abandoned requests":           {ownapi.SiteStats{Abandoned: 1}, ""},
-		"a task without timeouts":      {ownapi.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
-		"a limit of the node":          {ownapi.SiteStats{Errors: 1, Cause: ownapi.CauseNode}, ""},
-		"one client's errors":          {ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
-		"one client's timeouts":        {ownapi.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},
-		"one client that is refused":   {ownapi.SiteStats{Errors: 1, OneClient: true}, Warning},
+		"abandoned requests":         {ownapi.SiteStats{Abandoned: 1}, ""},
+		"a task without timeouts":    {ownapi.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
+		"a limit of the node":        {ownapi.SiteStats{Errors: 1, Cause: ownapi.CauseNode}, ""},
+		"one client's errors":        {ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
+		"one client's timeouts":      {ownapi.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},
+		"one client that is refused": {ownapi.SiteStats{Errors: 1, OneClient: true}, Warning},
+		"the node's probe fails, too": {
+			ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true, FailsProbe: true}, Warning,
+		},
 		"the errors of several":        {ownapi.SiteStats{Errors: 1, Cause: task}, Error},
 		"a task that keeps timing out": {ownapi.SiteStats{HungTask: "t", Cause: timeout}, Warning},
 	} {

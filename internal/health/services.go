@@ -124,8 +124,9 @@ func lasting(t *swarm.Task) bool {
 		return false
 	}
 	when := cmp.Or(t.Spec.RestartPolicy, &swarm.RestartPolicy{}).Condition
-	alwaysRestarts := when != swarm.RestartPolicyConditionNone && when != swarm.RestartPolicyConditionOnFailure
-	return alwaysRestarts || t.Status.Timestamp.Sub(t.CreatedAt) > longRun
+	mayEnd := when == swarm.RestartPolicyConditionNone || when == swarm.RestartPolicyConditionOnFailure ||
+		reason.TaskMessage(t).Code == reason.RanOnce
+	return !mayEnd || t.Status.Timestamp.Sub(t.CreatedAt) > longRun
 }
 
 // looksLikeOneOff reports whether a task that has completed ran as briefly as a one-off command, although it belongs
@@ -211,6 +212,9 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	case missing && c.repeats > 1 && c.starting != nil:
 		return Problem{Severity: Warning, Command: ps,
 			Text: "keeps exiting with code 0 and being restarted; " + state.OneShotRemedy}
+	case missing && c.resting != nil && isHeld && keepsCrashing(c.starting):
+		return Problem{Severity: Warning, Command: "service logs --tail 50",
+			Text: runs + ": one exits with code 0 soon after each start, and has " + taskText(c.starting)}
 	case missing && isResting && c.failures == 0:
 		return Problem{Severity: Info, Command: ps, Text: runs + ": one has exited with code 0, and is restarted"}
 	case missing && c.starting != nil && reason.TaskMessage(c.starting).Code == reason.NotHealthyYet:
@@ -247,6 +251,14 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	return Problem{}
 }
 
+// keepsCrashing reports whether a task waits because those before it have crashed. A service with a long restart delay
+// is meant to run briefly now and then.
+func keepsCrashing(t *swarm.Task) bool {
+	policy := cmp.Or(t.Spec.RestartPolicy, &swarm.RestartPolicy{})
+	isPeriodic := policy.Delay != nil && *policy.Delay > state.DefaultRestartDelay
+	return !isPeriodic && reason.TaskErr(t).Code == reason.KeepsCrashing
+}
+
 // isSilent reports whether a task has been started a while ago, and still does not serve its site.
 func isSilent(t *swarm.Task, now time.Time) bool {
 	isLate := now.Sub(t.CreatedAt) > slowAnswer
@@ -264,7 +276,9 @@ func runningProblem(c tally) Problem {
 
 // explains returns the command that says why a task has failed: its log, if its program has run.
 func explains(t *swarm.Task) string {
-	if c := t.Status.ContainerStatus; t.Status.State == swarm.TaskStateFailed && c != nil && c.ExitCode != 0 {
+	c := t.Status.ContainerStatus
+	hasCrashed := t.Status.State == swarm.TaskStateFailed && c != nil && c.ExitCode != 0
+	if hasCrashed || reason.TaskErr(t).Code == reason.ExitedEarly {
 		return "service logs --tail 50"
 	}
 	return "service ps --no-trunc"

@@ -33,6 +33,14 @@ func TestPresentReason(t *testing.T) {
 	finishing.DesiredState, patient.DesiredState = swarm.TaskStateShutdown, swarm.TaskStateReady
 	stuck := finishing
 	finishing.Spec.ContainerSpec = &swarm.ContainerSpec{StopGracePeriod: new(time.Hour)}
+	once := again
+	ranOnce := reason.Public("finished").As(reason.RanOnce)
+	once.Status.Message, once.Labels = ranOnce.String(), reason.Labeled(once.Labels, ranOnce)
+	backsOff := held
+	crashes := reason.Public("crashed 5 times in a row").As(reason.KeepsCrashing)
+	backsOff.Status.Err, backsOff.Labels = crashes.String(), reason.Labeled(backsOff.Labels, crashes)
+	hourly := backsOff
+	hourly.Spec.RestartPolicy = &swarm.RestartPolicy{Delay: new(time.Hour)}
 	slow := task(1, "starting", 0, "")
 	slow.Status.Message = state.NotHealthyYet + ": no curl"
 	silent, warming := task(1, "starting", 2, ""), task(1, "starting", 0, "")
@@ -55,6 +63,10 @@ func TestPresentReason(t *testing.T) {
 			"info service web runs 0 of 1 tasks: a new one waits for the old one to finish its work"},
 		"an old task does not stop": {0, 1, []swarm.Task{stuck, patient},
 			"warning service web runs 0 of 1 tasks: one has been ready for more than"},
+		"a command without a policy": {0, 1, []swarm.Task{once}, ""},
+		"a server keeps exiting": {0, 1, []swarm.Task{ended("complete", 2, "", "any"), backsOff},
+			"warning service web runs 0 of 1 tasks: one exits with code 0 soon after each start, and has crashed 5"},
+		"a command runs every hour": {0, 1, []swarm.Task{ended("complete", 2, "", "any"), hourly}, "info "},
 		"a check that does not pass": {0, 1, []swarm.Task{slow},
 			"warning service web runs 0 of 1 tasks: one is not healthy yet: no curl"},
 		"a new version does not answer": {1, 1, []swarm.Task{task(1, running, 30, ""), silent},

@@ -23,6 +23,8 @@ type SiteStats struct {
 	Cause string `json:"Cause,omitempty"`
 	// OneClient is set if, on each node, the latest Errors all came from a single client.
 	OneClient bool `json:"OneClient,omitempty"`
+	// FailsProbe is set if a node has then sent its own request for the site's URL, and that has failed, too.
+	FailsProbe bool `json:"FailsProbe,omitempty"`
 	// GatewayErrors are the responses with status 502 or 504, except those of tasks that were still starting.
 	// WithoutTask are the requests that have found no task.
 	GatewayErrors RecentFailures `json:"GatewayErrors,omitzero"`
@@ -88,6 +90,8 @@ type SiteCounts struct {
 	Cause     string `json:"Cause,omitempty"`
 	OneClient bool   `json:"OneClient,omitempty"`
 	TimingOut string `json:"TimingOut,omitempty"`
+	// FailsProbe is as in SiteStats.
+	FailsProbe bool `json:"FailsProbe,omitempty"`
 	// GatewayErrors and WithoutTask are as in SiteStats.
 	GatewayErrors RecentFailures `json:"GatewayErrors,omitzero"`
 	WithoutTask   RecentFailures `json:"WithoutTask,omitzero"`

@@ -23,6 +23,8 @@ const (
 	OtherPort Code = "other-port"
 	// NotHealthyYet is for a task that has failed its health check, and gets more time.
 	NotHealthyYet Code = "not-healthy-yet"
+	// RanOnce is for a task that has exited with code 0, and is not restarted because it is no server.
+	RanOnce Code = "ran-once"
 	// Step is for Swarm's words that say no more than the task's state.
 	Step Code = "step"
 )
@@ -35,6 +37,10 @@ const (
 	Killed Code = "killed"
 	// NeverHealthy is for a program that was stopped because it did not pass its health check once.
 	NeverHealthy Code = "never-healthy"
+	// ExitedEarly is for a server that has exited with code 0 before it had passed its health check.
+	ExitedEarly Code = "exited-early"
+	// KeepsCrashing is for a task that waits, because several before it have ended soon after their start.
+	KeepsCrashing Code = "keeps-crashing"
 	// Interrupted is for a task that has ended together with its machine or its engine.
 	Interrupted Code = "interrupted"
 	// PreStopFailed is for a task that was stopped although its pre_stop hook has failed.

@@ -370,6 +370,8 @@ type Task struct {
 	// Crashes counts the tasks directly before this one in the same place that ended by themselves soon after their
 	// start.
 	Crashes uint32 `json:"Crashes,omitempty"`
+	// Served is set once this task, or one before it in its place, has been Observed to serve.
+	Served bool `json:"Served,omitempty"`
 	// Evicted is set when the leader ended the task because its node no longer meets the service's requirements: this
 	// does not count as a restart attempt.
 	Evicted bool `json:"Evicted,omitempty"`

@@ -40,6 +40,9 @@ type Observed struct {
 	// AwaitsOldTasks is set if the task cannot start until older tasks on its node have stopped, because they
 	// use a volume that it must have alone or update first.
 	AwaitsOldTasks bool
+	// Served is set once the task has listened on any port, or passed a health check. Only tasks that MayFinish are
+	// examined.
+	Served bool
 	// Probes has the results for the ProbedSites on whose ports the task listens.
 	Probes []ProbeResult
 }
@@ -50,6 +53,9 @@ const noVolumes = "no-volumes"
 // awaitsOldTasks names the entry that stands for Observed.AwaitsOldTasks.
 const awaitsOldTasks = "awaits-old-tasks"
 
+// served names the entry that stands for Observed.Served.
+const served = "served"
+
 // PortStatus encodes o.
 func (o Observed) PortStatus() (st swarm.PortStatus) {
 	if o.NoVolumes {
@@ -57,6 +63,9 @@ func (o Observed) PortStatus() (st swarm.PortStatus) {
 	}
 	if o.AwaitsOldTasks {
 		st.Ports = append(st.Ports, swarm.PortConfig{Name: awaitsOldTasks})
+	}
+	if o.Served {
+		st.Ports = append(st.Ports, swarm.PortConfig{Name: served})
 	}
 	for _, port := range o.Listens {
 		st.Ports = append(st.Ports, swarm.PortConfig{TargetPort: uint32(port)})
@@ -76,6 +85,8 @@ func ObservedOf(st swarm.TaskStatus) (o Observed) {
 			o.NoVolumes = true
 		case p.Name == awaitsOldTasks:
 			o.AwaitsOldTasks = true
+		case p.Name == served:
+			o.Served = true
 		case isProbe:
 			route, failure, _ := strings.Cut(result, " ")
 			o.Probes = append(o.Probes, ProbeResult{route, uint16(p.TargetPort), failure})

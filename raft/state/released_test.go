@@ -17,6 +17,7 @@ import (
 var unreleased = map[string]string{
 	"cluster KeptHostnames": "sched records names only with feature.InheritedHostnames",
 	"cluster Rotated":       "control and sched record contents only with feature.RotatedContents",
+	"task Served":           "agent/dispatch sets it only with feature.OneShots",
 	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
 	"node MachinePaths":     "agent/dispatch stores the report only with feature.InPlaceBackups",
 	"volumeset Caches":      "sched/volumeset sets it only with feature.UnnamedCopies",

@@ -22,6 +22,9 @@ const noAnswer = "does not answer its site: "
 var otherPort = reason.Public("does not listen on port 8080, but on 80").
 	With(reason.Reason{Code: reason.OtherPort, Port: 8080})
 
+// ranOnce is the message of a task that has finished its service's work.
+var ranOnce = reason.Public("has run once").As(reason.RanOnce)
+
 // nextStatus returns the status that a task has by now.
 func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 	st, spec := t.Status, v.Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec
@@ -78,6 +81,11 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 		end(8*time.Second, 1)
 	case behaviour == "done":
 		end(time.Second, 0)
+	case behaviour == "once":
+		end(time.Second, 0)
+		if st.State == swarm.TaskStateComplete && !t.Served {
+			st.Message = ranOnce.String()
+		}
 	case behaviour == "rounds":
 		seconds, _ := strconv.Atoi(detail)
 		end(time.Duration(max(seconds, 15))*time.Second, 0)

@@ -191,6 +191,11 @@ func (w *world) runNodes(ctx context.Context) {
 				next.Reasons = reason.TableOf(reason.Public(status.Message).As(reason.NotServing))
 			} else if status.Message == otherPort.String() {
 				next.Reasons = reason.TableOf(otherPort)
+			} else if status.Message == ranOnce.String() {
+				next.Reasons = reason.TableOf(ranOnce)
+			}
+			if image := v.Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec.Image; image == "app:server" {
+				next.Served = true
 			}
 			if status.State == swarm.TaskStateRunning && t.RunningAt.IsZero() {
 				next.RunningAt = next.AppliedAt
@@ -283,6 +288,8 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 	case "port":
 		port, _ := strconv.Atoi(value)
 		s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: uint32(port), TargetPort: 80}}}
+	case "may-finish":
+		s.Labels[state.LabelMayFinish] = value
 	case "restart":
 		condition, attempts, limited := strings.Cut(value, ":")
 		s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyCondition(condition)}

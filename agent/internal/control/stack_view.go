@@ -85,6 +85,7 @@ func (v *taskView) deployService(s *state.Service) *deploy.Service {
 	}
 	for _, t := range v.TasksByService(s.ID) {
 		task := deploy.Task{Task: v.task(t), UpToDate: v.upToDate(s, t), Since: t.AppliedAt, Crashes: int(t.Crashes)}
+		task.Served = t.Served
 		task.Ran, task.Only500 = !t.RunningAt.IsZero(), t.AnswersOnly500()
 		if t.Status.State == swarm.TaskStateRunning {
 			task.Since = t.RunningAt

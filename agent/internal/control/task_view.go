@@ -127,7 +127,8 @@ func (v *taskView) errorOf(t *state.Task) reason.Message {
 	// Docker's lists do not show the message. Without an error, users could not see why a task that is ready does not
 	// start.
 	if t.Crashes > 1 && t.DesiredState == swarm.TaskStateReady {
-		return reason.Sprintf("crashed %d times in a row: waits before its next start", t.Crashes)
+		waits := reason.Sprintf("crashed %d times in a row: waits before its next start", t.Crashes)
+		return waits.As(reason.KeepsCrashing)
 	}
 	if note := failoverNote(v.View, v.sets, t); note != "" {
 		return reason.Public(note)

@@ -79,6 +79,9 @@ type lastCause struct {
 	mu     sync.Mutex
 	kind   string
 	errors streak
+	// probed is when the errors last led to a probe (second_opinion.go).
+	probed      time.Time
+	probeFailed bool
 }
 
 // Store notes an error.
@@ -98,6 +101,7 @@ func (l *lastCause) endStreak() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.errors = streak{}
+	l.probeFailed = false
 }
 
 func (l *lastCause) load() (kind string, oneClient bool) {
@@ -144,6 +148,7 @@ func (s *Server) Counts() (list []ownapi.SiteCounts) {
 				c.Buckets[i] = site.counters.buckets[i].Load()
 			}
 			c.Cause, c.OneClient = site.counters.cause.load()
+			c.FailsProbe = site.counters.cause.failsProbe()
 			c.Abandoned = site.counters.abandoned.Load()
 			c.GatewayErrors = site.counters.gatewayErrors.load(time.Now())
 			c.WithoutTask = site.counters.withoutTask.load(time.Now())

@@ -65,6 +65,7 @@ func (e *exchange) noteFailure(status int) {
 	c, counters := e.cause(), e.site.counters
 	e.reason = c.kind
 	counters.cause.Store(c)
+	e.askSecondOpinion()
 	// A task answers with these itself if it is a proxy in front of the application, as nginx often is.
 	isGatewayError := status == http.StatusBadGateway || status == http.StatusGatewayTimeout
 	switch {

@@ -98,6 +98,7 @@ type Server struct {
 	requests atomic.Uint64 // since tend has last looked
 	resting  atomic.Bool   // tend has stopped looking
 	changed  chan struct{} // capacity 1: tend has to end its rest
+	suspects chan suspect
 	routes   atomic.Pointer[routes]
 	handlers atomic.Int64 // the calls of serve that have not returned
 	writing  atomic.Int64 // the writes to clients that have not returned
@@ -123,6 +124,7 @@ func New(cfg Config) *Server {
 		logins:   newLogins(),
 		buckets:  newBuckets(),
 		changed:  make(chan struct{}, 1),
+		suspects: make(chan suspect, maxSuspects),
 	}
 	s.untrustedLog.Interval, s.brokenLog.Interval = time.Minute, time.Minute
 	if cfg.Keys != nil {
@@ -160,6 +162,10 @@ func (s *Server) Run(ctx context.Context) error {
 		if err := srv.Serve(s.accepted); ctx.Err() == nil {
 			return fmt.Errorf("serve sites: %w", err)
 		}
+		return nil
+	})
+	g.Go(func() error {
+		s.probeSuspects(ctx)
 		return nil
 	})
 	g.Go(func() error {

@@ -50,6 +50,9 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		if err := plan.labelMountBackups(ctx, s); err != nil {
 			return err
 		}
+		if err := plan.labelMayFinish(ctx, s); err != nil {
+			return err
+		}
 		plan.addComposeKeys(s, old)
 		plan.labelBesidePaths(&s.Spec, old)
 	}

@@ -145,7 +145,7 @@ const (
 		Verification{Every Due Last Passed Took Age Err:t Remedy:t Unstarted:t =Reasons}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:f} MetricsError:f
-		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask
+		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient FailsProbe NeedsTask
 			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient} Limited LimitsProxy}
 		ClosedWebPorts{NodeID Port Error:f Privileged}
 		ExpiringUsers{Name Expires Brief} Discards{NodeID Name Err:f}

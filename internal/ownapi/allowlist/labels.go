@@ -15,7 +15,7 @@ var labels = []string{
 	state.LabelUpdateOrder, state.LabelUpdateTimeout, state.LabelRebalance, state.LabelSwap, state.LabelSwappiness,
 	state.LabelVolumeCopies, state.LabelVolumeEvery, state.LabelVolumeKeep, state.LabelVolumePause,
 	state.LabelVolumeFailover, state.LabelVolumeMaxAge, state.LabelVolumeWait, state.LabelWebKeys,
-	state.LabelVolumeBackup, state.LabelStackState, state.LabelUpdateSnapshot,
+	state.LabelVolumeBackup, state.LabelStackState, state.LabelUpdateSnapshot, state.LabelMayFinish,
 }
 
 // Label reports whether the label with a key is listed.

@@ -32,6 +32,7 @@ var (
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
 		state.LabelUpdateSnapshot, state.LabelTemporary, devices.ProblemsLabel, validate.LabelAllowRemoval,
+		state.LabelMayFinish,
 		state.LabelProjectBinds, // backups of paths go only to the swarm's store, which no deployer reads
 		egresslist.Label,        // it only narrows what a task reaches
 		state.LabelAliases,      // they apply only in the stack's own networks

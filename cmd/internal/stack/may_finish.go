@@ -1,0 +1,29 @@
+package stack
+
+import (
+	"context"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// labelMayFinish lets a service without a restart policy run only once, as soon as all nodes support that. Unlike a
+// restart policy, the label replaces no task. A service that Docker has deployed keeps Swarm's behaviour, as it does
+// for the habits, until its stack adopts the defaults.
+func (plan *stackPlan) labelMayFinish(ctx context.Context, s *compose.Service) error {
+	if !s.MayFinish() || !state.HabitNames.In(s.Spec.Labels) {
+		return nil
+	}
+
+	level, err := ownapi.New(plan.node).Level(ctx)
+	if err != nil {
+		return err
+	}
+
+	if feature.OneShots.At(level) {
+		s.Spec.Labels[state.LabelMayFinish] = "true"
+	}
+	return nil
+}
