@@ -69,7 +69,7 @@ func TestUpwardTarget(t *testing.T) {
 		}
 	})
 	made, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
-	if err != nil || strings.Join(made.Warnings, "") != "the target ../secret is the file /run/secret" {
+	if err != nil || len(made.Warnings) > 0 {
 		t.Errorf("%+v, %v", made, err)
 	}
 }

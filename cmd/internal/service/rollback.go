@@ -39,13 +39,17 @@ func rollBack(ctx context.Context, p *command.Program, node *client.Client, name
 	if err != nil {
 		return err
 	}
+	if err := checkRollbackChanges(service); err != nil {
+		return err
+	}
+
 	done, err := node.ServiceUpdate(ctx, service.ID, service.Version, service.Spec, swarm.ServiceUpdateOptions{
 		Rollback: "previous",
 	})
 	if err != nil {
 		return err
 	}
-	p.Warn(append(done.Warnings, onlyRestart(service)...))
+	p.Warn(done.Warnings)
 	fmt.Fprintln(p.Out, name)
 	if detach {
 		return nil
@@ -53,8 +57,14 @@ func rollBack(ctx context.Context, p *command.Program, node *client.Client, name
 	return converge.Wait(ctx, p, node, service.ID, converge.Options{Quiet: quiet, Rollback: true, OwnSpec: true})
 }
 
-// onlyRestart warns if a service's last update was a restart, so that its rollback changes nothing.
-func onlyRestart(s swarm.Service) []string {
+// checkRollbackChanges refuses the rollback of a restart, which would only start the same version once more. A restart
+// that is under way or paused may be rolled back, to end it.
+func checkRollbackChanges(s swarm.Service) error {
+	update := command.ValueOf(s.UpdateStatus).State
+	if update == swarm.UpdateStateUpdating || update == swarm.UpdateStatePaused {
+		return nil
+	}
+
 	if s.PreviousSpec == nil || s.PreviousSpec.TaskTemplate.ForceUpdate == s.Spec.TaskTemplate.ForceUpdate {
 		return nil
 	}
@@ -67,8 +77,8 @@ func onlyRestart(s swarm.Service) []string {
 	if stack := s.Spec.Labels[state.LabelStack]; stack != "" {
 		remedy = "`meshswarm stack rollback " + stack + "` undoes the last deploy"
 	}
-	return []string{fmt.Sprintf("warning: the last update of %s was a restart, so it keeps its image: %s",
-		s.Spec.Name, remedy)}
+	return fmt.Errorf("the last update of %s was a restart, so a rollback would keep its image: %s", s.Spec.Name,
+		remedy)
 }
 
 // rollbackAlone refuses --rollback together with flags that change the spec.

@@ -12,7 +12,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Command is `service`.
@@ -118,7 +117,6 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	}
 	had := service.Spec.TaskTemplate
 	had.ContainerSpec = new(command.ValueOf(had.ContainerSpec)) // the change is made in place
-	hadSite := len(state.FormerPorts{}.Sites(service.Spec.Labels)) > 0
 	change := specChange{o: o, set: c.IsSet, node: node, spec: &service.Spec}
 	if err := change.apply(c.Context); err != nil {
 		return err
@@ -148,9 +146,6 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		return err
 	}
 	p.Warn(append(change.warnings, done.Warnings...))
-	if c.IsSet("web-add") && !hadSite {
-		noteFirstSite(p.Err, &service.Spec)
-	}
 	fmt.Fprintln(p.Out, name)
 	return o.finish(c.Context, p, node, service.ID, service.Spec)
 }

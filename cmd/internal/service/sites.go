@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -225,28 +223,6 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 	}
 	defaults.New().Apply(spec, defaults.OfSites)
 	return nil
-}
-
-// noteFirstSite names the settings that an existing service does not get with its first site.
-func noteFirstSite(w io.Writer, spec *swarm.ServiceSpec) {
-	asNew := *spec
-	asNew.Labels = maps.Clone(spec.Labels)
-	var lacks []string
-	for _, d := range defaults.New().Apply(&asNew, defaults.OfSites) {
-		if d.In(asNew.Labels) != "" {
-			lacks = append(lacks, "--label-add "+d.Label())
-		}
-	}
-	order := command.ValueOf(spec.UpdateConfig).Order
-	stopsFirst := order != swarm.UpdateOrderStartFirst && !state.AutoOrder(spec, false)
-	if len(lacks) == 0 || !stopsFirst {
-		return
-	}
-	if order == swarm.UpdateOrderStopFirst {
-		lacks = append(lacks, "--update-order start-first")
-	}
-	fmt.Fprintf(w, "note: updates of service %s still stop the old task first, because it may rely on running only "+
-		"once. If it does not, avoid that downtime with %s\n", spec.Name, strings.Join(lacks, " "))
 }
 
 // PrintSites prints the addresses of the sites of services.

@@ -43,7 +43,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		return err
 	}
 	if len(body) > maxCheck {
-		plan.note("the stack is too large for the managers to check it before it is deployed")
+		plan.dryRunNote("the stack is too large for the managers to check it before it is deployed")
 		return nil
 	}
 	answer, err := ownapi.New(plan.node).DryRun(ctx, request)

@@ -14,11 +14,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// This file has the keys of Compose that `docker stack deploy` ignores. They must not restart a service that was
-// deployed without them.
+// This file has the keys of Compose that `docker stack deploy` ignores. They must not restart a service that
+// Docker's client has deployed without them. For any other service, they are a change like all others.
 
 // addComposeKeys gives a service its aliases and compose.Corrections. old is the spec of an existing service, or nil.
-// An existing service gets a correction only when its tasks are replaced anyway.
 func (plan *stackPlan) addComposeKeys(s *compose.Service, old *swarm.ServiceSpec) {
 	labels := s.Spec.Labels
 	if len(s.Aliases) > 0 && labels[state.LabelAliases] == "" && !state.ModeOf(s.Spec.Mode).Job() {
@@ -28,12 +27,17 @@ func (plan *stackPlan) addComposeKeys(s *compose.Service, old *swarm.ServiceSpec
 	plan.limitSwap(s, old)
 }
 
-// limitSwap gives a service its swap settings. A service that was deployed without them gets them only
-// when its tasks are replaced anyway.
+// postponesCorrections reports whether a correction has to wait, because it alone would replace the tasks of a service
+// that does not follow Compose's rules yet. old is its spec, or nil.
+func (plan *stackPlan) postponesCorrections(s *compose.Service, old *swarm.ServiceSpec) bool {
+	return old != nil && !state.HabitNames.In(old.Labels) && !plan.replacesTasks(s, old)
+}
+
+// limitSwap gives a service its swap settings, unless they are postponed.
 func (plan *stackPlan) limitSwap(s *compose.Service, old *swarm.ServiceSpec) {
 	switch {
 	case len(s.Corrections.Labels) == 0:
-	case old != nil && !state.HabitNames.In(old.Labels) && !plan.replacesTasks(s, old):
+	case plan.postponesCorrections(s, old):
 		plan.note("%sservice %s gets its memswap_limit or mem_swappiness when a deploy next replaces its tasks",
 			at(s), s.Key)
 	default:
@@ -46,8 +50,8 @@ func (plan *stackPlan) replacesTasks(s *compose.Service, old *swarm.ServiceSpec)
 	return deploy.ReplacesTasks(plan.have.withNames(*old), deploy.NextSpec(plan.have.withNames(s.Spec), old, nil))
 }
 
-// correct applies a service's corrections, unless they alone would replace its tasks. A large /dev/shm that the service
-// does not have yet is left to enlargeShm.
+// correct applies a service's corrections, unless they are postponed. A large /dev/shm that the service does not have
+// yet is left to enlargeShm.
 func (plan *stackPlan) correct(s *compose.Service, old *swarm.ServiceSpec) {
 	c := s.Corrections
 	c.LargeShm = false
@@ -55,7 +59,7 @@ func (plan *stackPlan) correct(s *compose.Service, old *swarm.ServiceSpec) {
 	if old != nil && hasShm(old) {
 		compose.Corrections{LargeShm: s.Corrections.LargeShm}.Apply(s.Spec.TaskTemplate.ContainerSpec)
 	}
-	if changesCommand && old != nil && !plan.replacesTasks(s, old) {
+	if changesCommand && plan.postponesCorrections(s, old) {
 		plan.note("%sservice %s gets its empty entrypoint or executable files when a deploy next replaces its tasks",
 			at(s), s.Key)
 		return
@@ -63,13 +67,13 @@ func (plan *stackPlan) correct(s *compose.Service, old *swarm.ServiceSpec) {
 	c.Apply(s.Spec.TaskTemplate.ContainerSpec)
 }
 
-// enlargeShm gives a service with `ipc: host` its /dev/shm, unless that alone would replace its tasks. The rest of its
-// spec has to be complete, or what is missing would look like a change.
+// enlargeShm gives a service with `ipc: host` its /dev/shm, unless that is postponed. The rest of its spec has to be
+// complete, or what is missing would look like a change.
 func (plan *stackPlan) enlargeShm(s *compose.Service) {
 	if !s.Corrections.LargeShm || hasShm(&s.Spec) {
 		return
 	}
-	if have, exists := plan.have.services[s.Spec.Name]; exists && !plan.replacesTasks(s, &have.Spec) {
+	if have, exists := plan.have.services[s.Spec.Name]; exists && plan.postponesCorrections(s, &have.Spec) {
 		plan.note("%sservice %s gets its large /dev/shm when a deploy next replaces its tasks", at(s), s.Key)
 		return
 	}

@@ -166,7 +166,7 @@ func (plan *stackPlan) review(ctx context.Context) error {
 		return err
 	}
 	ofService := []func(context.Context, *compose.Service) error{
-		plan.checkKept, plan.checkDropped, plan.warnRenamed,
+		plan.checkKept, plan.checkDropped, plan.checkRenamed,
 	}
 	for i := range plan.stack.Services {
 		for _, check := range ofService {

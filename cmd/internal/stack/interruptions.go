@@ -138,21 +138,22 @@ func (plan *stackPlan) addInterruption(ctx context.Context, spec, old *swarm.Ser
 	}
 }
 
-// printInterruptions names the running services that the plan interrupts, in one line for each reason. --quiet leaves
-// out those without sites.
+// printInterruptions names, in a dry run, the running services that the plan interrupts, in one line for each reason.
 func (plan *stackPlan) printInterruptions(ctx context.Context) {
+	if !plan.o.DryRun {
+		return
+	}
+
 	var names, reasons []string
 	for _, i := range plan.interruptions {
-		if hasSites(i.spec) || !plan.o.Quiet {
-			names = append(names, i.spec.Name)
-		}
+		names = append(names, i.spec.Name)
 	}
 	tasks, unknown := plan.runningTasks(ctx, names)
 	byReason := map[string][]string{}
 	for _, i := range plan.interruptions {
 		id := plan.have.services[i.spec.Name].ID
 		runs := unknown != nil || slices.ContainsFunc(tasks, func(t swarm.Task) bool { return t.ServiceID == id })
-		if !runs || !slices.Contains(names, i.spec.Name) {
+		if !runs {
 			continue
 		}
 		why := i.why

@@ -24,6 +24,8 @@ func (plan *stackPlan) planNetworks(ctx context.Context) error {
 				return err
 			}
 		case n.External:
+		case there && n.Options.Internal != have.Internal:
+			return internalChangeError(n)
 		case there:
 			plan.add(planStep{do: doKeep, kind: "network", name: n.Name, why: networkDrift(n.Options, have)})
 		default:
@@ -68,12 +70,21 @@ func (plan *stackPlan) externalNetwork(ctx context.Context, name string) error {
 		"swarm with `meshswarm network create %[1]s`", name)
 }
 
+// internalChangeError refuses to keep a network that is open although the files close it, or the other way round.
+func internalChangeError(n compose.Network) error {
+	is := "is internal"
+	if n.Options.Internal {
+		is = "is not internal"
+	}
+
+	return fmt.Errorf("network %s %s, unlike in the files, and cannot be changed: give %s another name under the "+
+		"top-level networks, such as `name: %[1]s-2`, which moves the services to a new network\nnothing was changed",
+		n.Name, is, n.Key)
+}
+
 // networkDrift says how an existing network differs from the files. It cannot be changed while services use it.
 func networkDrift(want network.CreateOptions, have network.Summary) string {
 	var differs []string
-	if want.Internal != have.Internal {
-		differs = append(differs, "internal")
-	}
 	if want.Attachable != have.Attachable {
 		differs = append(differs, "attachable")
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // A note describes something that lasts, such as a key that has no effect. It is printed when it is new for the stack,
-// and in every dry run. Warnings, and what concerns only one deploy, are printed every time.
+// and in every dry run. What a user can safely miss is printed only in a dry run. Warnings are printed every time.
 
 // notebook has the notes of a command.
 type notebook struct {
@@ -45,6 +45,17 @@ func (o *Options) note(p *command.Program, format string, args ...any) {
 }
 
 func (plan *stackPlan) note(format string, args ...any) { plan.o.note(plan.p, format, args...) }
+
+// dryRunNote prints a note that only explains the plan, and so is left out when the plan is carried out.
+func (o *Options) dryRunNote(p *command.Program, format string, args ...any) {
+	if o.DryRun {
+		o.note(p, format, args...)
+	}
+}
+
+func (plan *stackPlan) dryRunNote(format string, args ...any) {
+	plan.o.dryRunNote(plan.p, format, args...)
+}
 
 // releaseNotes prints the pending notes, except those that are known.
 func (o *Options) releaseNotes(p *command.Program, known []string) {

@@ -85,6 +85,12 @@ func TestInterruptionsAreAnnounced(t *testing.T) {
 			planAndExplain(t, plan)
 			said.Reset()
 			plan.printInterruptions(t.Context())
+			if said.Len() > 0 {
+				t.Errorf("a deploy printed %q, which only a dry run should", said)
+			}
+
+			plan.o.DryRun = true
+			plan.printInterruptions(t.Context())
 			if !strings.Contains(said.String(), c.want) || (c.want == "" && said.Len() > 0) {
 				t.Errorf("%q, want %q", said, c.want)
 			}
@@ -115,18 +121,27 @@ func TestRenameHints(t *testing.T) {
 	}
 }
 
-func TestRenamedServiceLeavesItsFiles(t *testing.T) {
-	kept := state.DataPath{Kind: state.PathKept, Path: "/db", Service: "s_a", Slot: 1, Volume: "kept"}
-	for files, warns := range map[string]bool{"b: {image: 'db:2'}": true, "b: {image: web}": false} {
+func TestRenamedServiceKeepsItsFiles(t *testing.T) {
+	const startsEmpty = ", deploy: {labels: {" + state.LabelReplaceVolume + ": /db}}"
+	for name, c := range map[string]struct {
+		files, path string
+		isRefused   bool
+	}{
+		"a renamed service": {"b: {image: 'db:2'}", "/db", true},
+		"another image":     {"b: {image: web}", "/db", false},
+		"only a cache":      {"b: {image: 'db:2'}", "/var/cache/db", false},
+		"on purpose":        {"b: {image: 'db:2'" + startsEmpty + "}", "/db", false},
+		"with the volume":   {"b: {image: 'db:2', volumes: ['data:/db']}", "/db", false},
+	} {
+		kept := state.DataPath{Kind: state.PathKept, Path: c.path, Service: "s_a", Slot: 1, Volume: "s_data"}
 		stats := ownapi.Stats{Paths: []state.NodePath{{DataPath: kept}}}
-		plan, said := deployCase{files: files, running: "a: {image: 'db:1'}", stats: stats}.plan(t)
+		plan, _ := deployCase{files: c.files, running: "a: {image: 'db:1'}", stats: stats}.plan(t)
 		have := plan.have.services["s_a"]
 		defaults.New().Apply(&have.Spec, defaults.OfServices)
-		if err := plan.warnRenamed(t.Context(), &plan.stack.Services[0]); err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(said.String(), "`name: kept`") != warns {
-			t.Errorf("%s: %q", files, said)
+
+		err := plan.checkRenamed(t.Context(), &plan.stack.Services[0])
+		if (err != nil) != c.isRefused || (err != nil && !strings.Contains(err.Error(), "`name: s_data`")) {
+			t.Errorf("%s: checkRenamed() = %v, want a refusal that names the volume: %t", name, err, c.isRefused)
 		}
 	}
 }

@@ -80,8 +80,8 @@ func origin(stack *compose.Project) string {
 	return state.DeployOrigin(host, stack.Dir)
 }
 
-// checkGuessedName handles a stack that is named after its directory. It prints the name, or refuses it if another
-// project may be using it.
+// checkGuessedName handles a stack that is named after its directory. It refuses the name if another project may be
+// using it.
 func checkGuessedName(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Project,
 	o *Options) error {
 	if !stack.NamedByDir {
@@ -112,6 +112,6 @@ func checkGuessedName(ctx context.Context, p *command.Program, node *client.Clie
 		return fmt.Errorf("there is a stack %s, like this directory, and it was not deployed from here: to change it, "+
 			"add its name to the command (`meshswarm deploy %[1]s`), or else add another name", stack.Name)
 	}
-	o.note(p, "the stack is called %s, like its directory", stack.Name)
+	o.dryRunNote(p, "the stack is called %s, like its directory", stack.Name)
 	return nil
 }

@@ -18,6 +18,8 @@ func TestHabitsReplaceNoTasks(t *testing.T) {
 		{"without habits", "", plain + habits + ": ''}}}", `"bb" "" [""]`},
 		{"one that Docker has deployed", plain + "}", plain + "}", `"bb" "" []`},
 		{"whose tasks are replaced anyway", plain + "}", plain + ", user: x}", `"bb" "" [""]`},
+		{"one whose files get the entrypoint", "a: {image: i" + habits + ": names}}}", plain + "}",
+			`"bb" "names,slow-start" [""]`},
 		{"one that has them", "a: {image: i, entrypoint: ['']" + habits + ": names}}}", plain + "}",
 			`"bb" "names,slow-start" [""]`},
 	} {
@@ -91,10 +93,11 @@ func TestSwapSettings(t *testing.T) {
 	}
 }
 
-// The same files must not restart a service that was deployed without `ipc: host`, whichever other corrections it has.
+// The same files must not restart a service that Docker has deployed without `ipc: host`, whatever else it has.
 func TestLargeShmReplacesNoTasks(t *testing.T) {
 	const plain, host = "a: {image: i, mem_limit: 8m", ", ipc: host"
 	const swap = ", deploy: {labels: {" + state.LabelSwap + ": '0'}}"
+	const habits = ", deploy: {labels: {" + state.LabelHabits + ": names}}"
 	for _, c := range []struct {
 		what, running, files string
 		want                 bool
@@ -104,6 +107,7 @@ func TestLargeShmReplacesNoTasks(t *testing.T) {
 		{"with an empty entrypoint", plain + ", entrypoint: ['']}", plain + host + ", entrypoint: []}", false},
 		{"with a limit on swap", plain + swap + "}", plain + host + ", memswap_limit: 8m}", false},
 		{"whose tasks are replaced anyway", plain + "}", plain + host + ", user: x}", true},
+		{"one whose files get the key", plain + habits + "}", plain + host + habits + "}", true},
 		{"one that has it", plain + ", tmpfs: /dev/shm}", plain + host + "}", true},
 		{"no longer in the files", plain + ", tmpfs: /dev/shm}", plain + "}", false},
 	} {

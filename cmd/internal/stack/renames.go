@@ -66,14 +66,17 @@ func (plan *stackPlan) describeTakeover(old *swarm.ServiceSpec) string {
 	return "and moves its sites without downtime"
 }
 
-// warnRenamed warns if a new service starts without the unnamed volumes of one with the same image that is no longer in
-// the files.
-func (plan *stackPlan) warnRenamed(ctx context.Context, s *compose.Service) error {
+// checkRenamed refuses a new service that would start without the data in the unnamed volumes of one with the same
+// image that is no longer in the files.
+func (plan *stackPlan) checkRenamed(ctx context.Context, s *compose.Service) error {
 	if _, exists := plan.have.services[s.Spec.Name]; exists || plan.o.chosen != nil {
 		return nil
 	}
+
+	givenUp := state.ReplacedVolumes(s.Spec.Labels)
 	for _, old := range plan.have.sortedServices() {
-		if plan.service(old.Spec.Name) != nil || repositoryOf(&old.Spec) != repositoryOf(&s.Spec) {
+		isInFiles := plan.service(old.Spec.Name) != nil || plan.isInactive(old.Spec.Name)
+		if isInFiles || repositoryOf(&old.Spec) != repositoryOf(&s.Spec) {
 			continue
 		}
 		kept, err := plan.keptWithData(ctx, &compose.Service{Spec: old.Spec})
@@ -81,11 +84,15 @@ func (plan *stackPlan) warnRenamed(ctx context.Context, s *compose.Service) erro
 			return err
 		}
 		for _, p := range kept {
-			if p.Slot > 1 || slices.Contains(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec), p.Volume) {
+			isMounted := slices.Contains(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec), p.Volume)
+			isGivenUp := slices.Contains(givenUp, p.Path)
+			if p.Slot > 1 || p.KindFor(&old.Spec) == state.DataCache || isMounted || isGivenUp {
 				continue
 			}
-			fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s starts without the files that "+
-				"%s has in %s: %s", at(s), s.Spec.Name, old.Spec.Name, p.Path, p.KeptRemedy())))
+
+			return fmt.Errorf("%sservice %s would start without the files that %s has in %s: %s; to start empty, give "+
+				"it the label %s=%s under deploy.labels\nnothing was changed", at(s), s.Spec.Name, old.Spec.Name,
+				p.Path, p.KeptRemedy(), state.LabelReplaceVolume, strings.Join(append(givenUp, p.Path), ","))
 		}
 	}
 	return nil

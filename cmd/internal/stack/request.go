@@ -85,7 +85,7 @@ func (plan *stackPlan) orderServices(ctx context.Context) error {
 	}
 	plan.wanted = d.Services
 	if len(plan.have.stopped) > 0 && plan.o.chosen == nil {
-		fmt.Fprintf(plan.p.Err, "note: stack %s is stopped, and a deploy or rollback starts it\n", plan.stack.Name)
+		plan.dryRunNote("stack %s is stopped, and a deploy or rollback starts it", plan.stack.Name)
 	}
 	for _, step := range d.Run.Steps {
 		have := plan.have.services[step.Name]

@@ -30,7 +30,7 @@ func omitSharedAliases(ctx context.Context, p *command.Program, node *client.Cli
 	}
 	for _, n := range visible {
 		for _, s := range omitAliasesIn(n, o.files.Stack, deployed) {
-			o.note(p, "%sservice %s: its name in the shared network %s is %s", at(s), s.Key, n.Name, s.Spec.Name)
+			o.dryRunNote(p, "%sservice %s: its name in the shared network %s is %s", at(s), s.Key, n.Name, s.Spec.Name)
 		}
 	}
 	return nil

@@ -53,8 +53,8 @@ func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
 		case apart:
 			plan.note("services %s run on different nodes, and each has a volume %s with its own "+
 				"files: `meshswarm service explain` says where", enumerate(v.Together), v.Name)
-		case len(v.Together) > 0 && plan.o.DryRun:
-			plan.note("services %s run on one node, because they share volume %s",
+		case len(v.Together) > 0:
+			plan.dryRunNote("services %s run on one node, because they share volume %s",
 				enumerate(v.Together), v.Name)
 		}
 	}

@@ -32,15 +32,12 @@ func startCommand(p *command.Program) *cli.Command {
 }
 
 func (w *switching) start(ctx context.Context) error {
-	services, tasks, err := w.read(ctx)
+	_, tasks, err := w.read(ctx)
 	if err != nil {
 		return err
 	}
 	if err := ownapi.New(w.node).StartStack(ctx, w.stack); err != nil {
 		return w.explain(ctx, err)
-	}
-	if stateOf(services) == stackStarted {
-		fmt.Fprintf(w.p.Err, "note: stack %s is not stopped\n", w.stack)
 	}
 	if w.detach {
 		return nil

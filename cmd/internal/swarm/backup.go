@@ -110,7 +110,7 @@ func backUpToFile(ctx context.Context, p *command.Program, node *client.Client, 
 	if err := checkReplaceable(path); err != nil {
 		return err
 	}
-	if err := checkNotStack(ctx, p, node, path); err != nil {
+	if err := checkNotStack(ctx, node, path); err != nil {
 		return err
 	}
 	key, _, err := newKey(ctx, p, node, from, nil)

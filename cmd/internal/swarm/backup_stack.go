@@ -2,7 +2,6 @@ package swarm
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -11,16 +10,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // stackLookup limits the search for a stack, which a manager without a leader cannot answer.
 const stackLookup = 2 * time.Second
 
-// checkNotStack keeps a user who has named a stack instead of a file from believing that its data is safe. A script
-// only gets a warning, because such a file name has always worked.
-func checkNotStack(ctx context.Context, p *command.Program, node *client.Client, path string) error {
+// checkNotStack keeps a user who has named a stack instead of a file from believing that its data is safe.
+func checkNotStack(ctx context.Context, node *client.Client, path string) error {
 	if path != filepath.Base(path) || filepath.Ext(path) != "" {
 		return nil
 	}
@@ -31,12 +28,7 @@ func checkNotStack(ctx context.Context, p *command.Program, node *client.Client,
 	if len(services) == 0 {
 		return nil
 	}
-	text := fmt.Sprintf("%s is a stack, but this command takes a file for the swarm's state, without volumes. To back "+
+	return fmt.Errorf("%s is a stack, but this command takes a file for the swarm's state, without volumes. To back "+
 		"up the data of all stacks, use `meshswarm backup --outside FILE`, or for one volume `meshswarm volume export "+
 		"%[1]s_VOLUME -o FILE`. If you mean a file, write ./%[1]s", path)
-	if p.Attended() {
-		return errors.New(text)
-	}
-	fmt.Fprintln(p.Err, "warning:", text)
-	return nil
 }

@@ -2,7 +2,6 @@ package validate
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"regexp"
 	"slices"
@@ -216,24 +215,4 @@ func missing(kind string, names []string) error {
 		return apierr.Invalid("%s not found: %s", kind, names[0])
 	}
 	return apierr.Invalid("%ss not found: %s", kind, strings.Join(names, ", "))
-}
-
-// upwardTargets returns a warning for each secret and config whose target has "..": where the file really is.
-func upwardTargets(s *swarm.ServiceSpec) (warnings []string) {
-	check := func(target, file string) {
-		if slices.Contains(strings.Split(target, "/"), "..") {
-			warnings = append(warnings, fmt.Sprintf("the target %s is the file %s", target, file))
-		}
-	}
-	for _, r := range s.TaskTemplate.ContainerSpec.Secrets {
-		if file, err := state.SecretPath(r); err == nil {
-			check(r.File.Name, file)
-		}
-	}
-	for _, r := range s.TaskTemplate.ContainerSpec.Configs {
-		if file, err := state.ConfigPath(r); err == nil {
-			check(r.File.Name, file)
-		}
-	}
-	return warnings
 }

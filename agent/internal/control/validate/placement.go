@@ -3,7 +3,6 @@ package validate
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -73,7 +72,7 @@ func checkNewConstraints(s, old *state.Service) error {
 
 // Warnings returns what is accepted in a valid spec, as by Docker, but is probably a mistake.
 func Warnings(s *swarm.ServiceSpec) []string {
-	all := slices.Concat(skippedPreferences(s), upwardTargets(s))
+	all := skippedPreferences(s)
 	if never, _ := placementConstraints(s); never != "" {
 		return append([]string{never}, all...)
 	}
