@@ -35,7 +35,9 @@ func TestWhichTasksRunOnce(t *testing.T) {
 		"a command":            {func(*state.AssignedTask) {}, true},
 		"without the label":    {func(at *state.AssignedTask) { at.ServiceLabels = nil }, false},
 		"a server's successor": {func(at *state.AssignedTask) { at.Task.Served = true }, false},
-		"with a policy":        {func(at *state.AssignedTask) { at.Spec.RestartPolicy = &swarm.RestartPolicy{} }, false},
+		"with a policy": {func(at *state.AssignedTask) {
+			at.Spec.RestartPolicy = &swarm.RestartPolicy{}
+		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

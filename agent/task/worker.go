@@ -49,8 +49,8 @@ type Config struct {
 	// Probe sends a task the request for a site, on the site's Port, and returns a state.ProbeResult's Failure. It has
 	// its own timeout, and is called concurrently. Optional: without it, tasks only have to listen.
 	Probe func(ctx context.Context, t state.AssignedTask, site state.Site) (failure string)
-	// HasHealthCheck reports whether the container of a task runs, and has a health check. That replaces its probes, and
-	// makes it a server. Optional.
+	// HasHealthCheck reports whether the container of a task runs, and has a health check. That replaces its
+	// probes, and makes it a server. Optional.
 	HasHealthCheck func(ctx context.Context, taskID string) (bool, error)
 	// HasVolumes reports whether the container of a prepared task can write to a volume with data. Optional.
 	HasVolumes func(ctx context.Context, taskID string) (bool, error)
