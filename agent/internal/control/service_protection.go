@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
@@ -17,11 +18,11 @@ import (
 )
 
 // Docker's clients ignore the Compose keys that protect a stack, and send specs without their labels. This file puts
-// the labels back, unless validate.LabelAllowRemoval says that they are left out on purpose.
+// the labels back, unless scope.LabelAllowRemoval says that they are left out on purpose.
 
 // protection is a setting of a stack's service that no client removes by accident.
 type protection struct {
-	// name stands for it in validate.LabelAllowRemoval.
+	// name stands for it in scope.LabelAllowRemoval.
 	name string
 	// noun names it in a warning. It is "" for the defaults of a stack, which nobody has asked for.
 	noun string
@@ -110,21 +111,21 @@ func whyInvalid(spec swarm.ServiceSpec) error {
 }
 
 func howToRemove(names ...string) string {
-	return fmt.Sprintf("add the label %s=%s (under deploy.labels, or with --label-add)", validate.LabelAllowRemoval,
+	return fmt.Sprintf("add the label %s=%s (under deploy.labels, or with --label-add)", scope.LabelAllowRemoval,
 		strings.Join(names, ","))
 }
 
-// removableProtections returns the names in validate.LabelAllowRemoval.
+// removableProtections returns the names in scope.LabelAllowRemoval.
 func removableProtections(labels map[string]string) ([]string, error) {
 	var known []string
 	for _, p := range protections {
 		known = append(known, p.name)
 	}
 
-	value := labels[validate.LabelAllowRemoval]
+	value := labels[scope.LabelAllowRemoval]
 	names := strings.Fields(strings.ReplaceAll(value, ",", " "))
 	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) }) {
-		return nil, apierr.Invalid("invalid label %s=%q: must list some of %s", validate.LabelAllowRemoval, value,
+		return nil, apierr.Invalid("invalid label %s=%q: must list some of %s", scope.LabelAllowRemoval, value,
 			strings.Join(known, ", "))
 	}
 	return names, nil

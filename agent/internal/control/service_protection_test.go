@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -60,7 +60,7 @@ func TestProtectionOutlivesOtherClients(t *testing.T) {
 		address  = state.LabelPublish + "8080/tcp=127.0.0.1 "
 		egress   = egresslist.Label + "=none "
 		all      = volumes + backup + copies + failover + site + address + egress
-		allow    = validate.LabelAllowRemoval + "="
+		allow    = scope.LabelAllowRemoval + "="
 		allowAll = allow + "volumes,backup,replication,sites,addresses,egress"
 	)
 	for name, c := range map[string]struct {

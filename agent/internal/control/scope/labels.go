@@ -7,7 +7,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
@@ -15,6 +14,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
+
+// LabelAllowRemoval lists the protections of a stack's service that an update from one of Docker's clients may leave
+// out, with commas. It counts only in the spec that the update sends.
+const LabelAllowRemoval = "meshswarm-stack.allow-removal"
 
 // The labels with a meaning to meshswarm that a deployer may set, by the kind of object. Labels of users are free.
 var (
@@ -31,7 +34,7 @@ var (
 		state.LabelVolumeBackup, state.LabelVolumeOffSiteEvery, state.LabelVolumeOffSiteKeep, state.LabelVolumeWAL,
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
-		state.LabelUpdateSnapshot, state.LabelTemporary, devices.ProblemsLabel, validate.LabelAllowRemoval,
+		state.LabelUpdateSnapshot, state.LabelTemporary, devices.ProblemsLabel, LabelAllowRemoval,
 		state.LabelMayFinish,
 		state.LabelProjectBinds, // backups of paths go only to the swarm's store, which no deployer reads
 		egresslist.Label,        // it only narrows what a task reaches

@@ -14,10 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// LabelAllowRemoval lists the protections of a stack's service that an update from one of Docker's clients may leave
-// out, with commas. It counts only in the spec that the update sends.
-const LabelAllowRemoval = "meshswarm-stack.allow-removal"
-
 // habits are the values of state.LabelHabits.
 var habits = []state.Habit{state.HabitNames, state.HabitSlowStart, state.HabitPeers, state.HabitBinds}
 
