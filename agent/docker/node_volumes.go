@@ -188,7 +188,7 @@ func (nv *nodeVolumes) dataPaths(ctx context.Context) ([]state.DataPath, error) 
 		}
 		for _, m := range c.Mounts {
 			isDropped := m.RW && randomName.MatchString(m.Name) && inv.versions[m.Name] == nil
-			if isDropped && (c.Labels[state.LabelStack] != "" || hidesVolume(m, c.Mounts)) {
+			if isDropped {
 				dropped[service+m.Destination] =
 					state.DataPath{Kind: state.PathDropped, Path: m.Destination, Service: service}
 			}

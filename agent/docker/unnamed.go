@@ -239,10 +239,3 @@ func unnamed(m container.MountPoint) bool {
 	return m.RW && (state.IsKept(m.Name) || randomName.MatchString(m.Name))
 }
 
-// hidesVolume reports whether a container's mount covers a part of one of its named volumes.
-func hidesVolume(inner container.MountPoint, all []container.MountPoint) bool {
-	return slices.ContainsFunc(all, func(m container.MountPoint) bool {
-		isNamed := m.Type == mount.TypeVolume && !randomName.MatchString(m.Name)
-		return isNamed && isBelowAny(inner.Destination, []string{m.Destination})
-	})
-}

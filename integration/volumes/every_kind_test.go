@@ -130,7 +130,7 @@ func TestEveryKindOfData(t *testing.T) {
 
 	l.cutPower(t, 2)
 	l.awaitFailovers(t)
-	l.RunCommands(t, 1, "meshswarm node rm --force node2\nmeshswarm volume restore --all")
+	l.RunCommands(t, 1, "meshswarm node rm --force node2\nmeshswarm volume restore --all --node node3")
 	l.wantAll(t, "first")
 
 	l.add(t, "second")

@@ -40,6 +40,7 @@ func pathProblems(
 			switch on := runsElsewhere(&s, tasks[s.ID], p); {
 			case p.Kind == state.PathKept && hasMoved(paths, on, p):
 			case p.Kind == state.PathDropped && p.KindFor(&s.Spec) == "":
+			case p.Kind == state.PathDropped && s.Spec.Labels[state.LabelStack] == "" && !p.HidesVolume(&s.Spec):
 			case p.KindFor(&s.Spec) == state.DataCache:
 			case p.Kind == state.PathDropped:
 				add(droppedSeverity(&s.Spec, p), "path "+p.Path, "loses the files in %s whenever a task is replaced: "+

@@ -73,6 +73,13 @@ func (p DataPath) IsUnreported(spec *swarm.ServiceSpec, n *Node) bool {
 	return wasNew && database.KeepsFilesAt(spec.TaskTemplate.ContainerSpec.Image, p.Path)
 }
 
+// AwaitsFirstLook reports whether p is a kept volume of a service that is so new that its node may not have reported
+// the first files there yet. A cache does not count.
+func (p DataPath) AwaitsFirstLook(spec *swarm.ServiceSpec, now time.Time) bool {
+	isNew := now.Sub(time.Unix(p.Created, 0)).Abs() < firstLook
+	return p.Unused && isNew && p.KeptFor(spec) && !isCachePath(p.Path)
+}
+
 // IsCacheFor reports whether a container has only temporary files or logs in the kept volume or directory p.
 func (p DataPath) IsCacheFor(c *swarm.ContainerSpec) bool {
 	if p.Kind != PathDirectory {

@@ -37,6 +37,8 @@ func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 				gaps = append(gaps, g)
 			}
 		}
+
+		gaps = append(gaps, p.newUnnamedGaps(n)...)
 	}
 
 	for _, u := range data.unreachable {
@@ -48,6 +50,30 @@ func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 	}
 	slices.SortStableFunc(gaps, order)
 	return slices.CompactFunc(gaps, func(a, b state.BackupGap) bool { return order(a, b) == 0 })
+}
+
+// newUnnamedGaps returns a gap for each unnamed volume of a node that may have data which the node has not reported
+// yet. A rehearsal right after a deploy would otherwise pass without it.
+func (p *Planner) newUnnamedGaps(n *state.Node) (gaps []state.BackupGap) {
+	if p.storeID() == "" {
+		return nil
+	}
+
+	for _, at := range n.Paths {
+		s := p.View.ServiceByName(at.Service)
+		if s == nil || !at.AwaitsFirstLook(&s.Spec, p.Now) {
+			continue
+		}
+
+		data := state.Data{Kind: state.DataUnnamed, Target: at.Path}
+		if data.Backup(s.Spec.Labels) == state.BackupAlways {
+			gaps = append(gaps, state.BackupGap{
+				Cause: state.GapNotYet, Name: at.Volume, Node: n.Name(), Service: at.Service, Target: at.Path,
+			})
+		}
+	}
+
+	return gaps
 }
 
 // unreachableGap returns the gap for data that no node can back up.

@@ -1,11 +1,32 @@
 package swarmtest
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
+
+// The node reports the first files in an unnamed volume late, and the rehearsal waits for that.
+func TestRehearsalRightAfterDeploy(t *testing.T) {
+	Run(t, oneManager, func(s *Swarm) {
+		s.DeclareVolumes("app:1", "/uploads")
+		s.KeepBackups()
+		s.Pass(time.Minute)
+		s.Deploy("shop", Compose(Service("app", 1)))
+		volume := s.AwaitRunning("app", 1)[0].Mount("/uploads").Source
+
+		report := s.Leader().Rehearse()
+
+		hasIt := func(p ownapi.Part) bool { return p.Name == volume }
+		if !report.Passed || !slices.ContainsFunc(report.Parts, hasIt) {
+			s.Errorf("the rehearsal has not checked %s: %+v", volume, report)
+		}
+	})
+}
 
 // All machines are lost. A named and an unnamed volume come back from the off-site store, on the same new machine.
 func TestRecoveryOnNewMachines(t *testing.T) {
