@@ -135,7 +135,8 @@ func testShortOutput(t *testing.T, l *lab.Lab) {
 	}
 	service := func(key string) string {
 		return fmt.Sprintf("  %s: {image: %s, x-web: '%[1]s.short.test:8080', deploy: {replicas: 0}, volumes: "+
-			"[/cache, {type: bind, source: ./conf, target: /conf, read_only: true, x-mount: send}]}\n", key, images.Web)
+			"[/cache, {type: bind, source: ./conf, target: /conf, read_only: true, x-mount: send}], "+
+			"environment: ['A=${NEVER_SET}']}\n", key, images.Web)
 	}
 	write("compose.yaml", "services:\n"+service("a")+service("b")+service("c"))
 	run := func(flags ...string) string {
@@ -147,7 +148,7 @@ func testShortOutput(t *testing.T, l *lab.Lab) {
 		}
 		return out
 	}
-	const note = "has a volume without a name"
+	const note = "variable NEVER_SET is not set"
 	for version := range state.MaxDeploys + 2 { // the last one removes the first version's secret
 		write("conf", fmt.Sprint(version))
 		if out := run(); strings.Contains(out, note) != (version == 0) {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -34,6 +35,9 @@ func (c deployCase) plan(t *testing.T) (*stackPlan, *strings.Builder) {
 				swarm.Task{ServiceID: "a", NodeID: node, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}})
 		}
 		_ = json.NewEncoder(w).Encode(tasks)
+	})
+	routes.HandleFunc("GET "+ownapi.PathIndex, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(ownapi.LevelHeader, strconv.Itoa(state.Level))
 	})
 	manager := httptest.NewServer(routes)
 	t.Cleanup(manager.Close)

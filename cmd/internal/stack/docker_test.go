@@ -75,6 +75,7 @@ func TestAsDocker(t *testing.T) {
 					delete(labels, key)
 				}
 				delete(labels, state.LabelAliases)
+				delete(labels, state.LabelMayFinish)
 				delete(labels, devices.Label)
 				delete(labels, devices.ProblemsLabel)
 			}

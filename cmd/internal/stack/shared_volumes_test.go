@@ -17,9 +17,9 @@ import (
 func TestLinkVolumes(t *testing.T) {
 	const file = `
 services:
-  app: {image: app, volumes: ["html:/html"]}
-  db: {image: db, volumes: ["data:/data"]}
-  backup: {image: backup, volumes: ["html:/html:ro", "data:/data:ro"], depends_on: [app, db]}
+  app: {image: app, restart: always, volumes: ["html:/html"]}
+  db: {image: db, restart: always, volumes: ["data:/data"]}
+  backup: {image: backup, restart: always, volumes: ["html:/html:ro", "data:/data:ro"], depends_on: [app, db]}
 volumes: {html: , data: }
 `
 	for name, tc := range map[string]struct{ have, want map[string]string }{
