@@ -122,8 +122,8 @@ func (plan *stackPlan) noteOlderSites() {
 		if slices.Contains(lacks, defaults.Probes) {
 			labels = append(labels, defaults.Probes.Label())
 		}
-		plan.note("%sservice %s gets a site, but its updates still stop the old task first, because it may rely on "+
-			"running only once. If it does not, add %s under deploy.labels", at(s), s.Spec.Name,
+		plan.dryRunNote("%sservice %s gets a site, but its updates still stop the old task first, because it may "+
+			"rely on running only once. If it does not, add %s under deploy.labels", at(s), s.Spec.Name,
 			strings.Join(labels, " and "))
 	}
 }
