@@ -32,6 +32,7 @@ func LostSets(sets []*state.VolumeSet, nodes []swarm.Node) (lost, unsure []*stat
 	for _, s := range sets {
 		switch is := NodeState(s.Holder, nodes); {
 		case len(s.Volumes) == 0 || len(s.Places()) == 0:
+		case s.Caches: // their tasks have gone on without them
 		case is == swarm.NodeStateUnknown:
 			unsure = append(unsure, s)
 		case is == swarm.NodeStateDown:

@@ -123,3 +123,7 @@ func (v View) isHeldBy(s *VolumeSet, node string) bool {
 	}
 	return node == s.ID || node == s.Holder || node == s.HolderName
 }
+
+// AwaitsRecovery reports whether no holder has reported a set in place since the store was put back to an earlier
+// state. Unlike Cluster.Restored, that outlasts `swarm take-over`.
+func (s *VolumeSet) AwaitsRecovery() bool { return s.InPlace && s.Recovered && s.Status.Run == "" }

@@ -394,6 +394,9 @@ func (s *VolumeSet) AfterRecovery() *VolumeSet {
 	s.Recovered = true
 	s.Obeyed.Keepers = nil
 	s.Requests = nil
+	if s.InPlace {
+		s.Status.Run = "" // see AwaitsRecovery
+	}
 	if s.Change != nil && s.Change.Kind == ChangeRestore {
 		s.Change = nil
 	}

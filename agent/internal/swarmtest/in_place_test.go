@@ -8,7 +8,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 )
 
-// The only machine is lost. A database's directory and a global service's volume come back, and no task starts before.
+// The only machine is lost. A database's directory and a global service's volume come back, and no task starts before,
+// not even after an early take-over.
 func TestRecoveryOfDataInPlace(t *testing.T) {
 	alone := Size{Managers: 1}
 
@@ -43,9 +44,10 @@ func TestRecoveryOfDataInPlace(t *testing.T) {
 		s.PowerOff()
 		next := s.Recover(alone)
 		next.RemoveLostNodes()
+		next.Pass(time.Minute)
+		next.TakeOver()
 		next.Pass(5 * time.Minute)
 		s.Must(next.RestoreVolumes())
-		next.TakeOver()
 
 		for service, target := range targets {
 			if got := next.AwaitRunning(service, 1)[0].Mount(target).Found.Origin; got == "" || got != want[service] {

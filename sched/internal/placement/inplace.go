@@ -109,7 +109,7 @@ func (m *Map) vanished(t *state.Task, s *state.VolumeSet) string {
 
 // wouldStartEmpty reports whether a task would start without the data of a lost set, and nothing else holds it back.
 func (m *Map) wouldStartEmpty(r *Spec, t *state.Task, s *state.VolumeSet) bool {
-	_, isRestoredSwarm := m.cluster.Restored()
+	isRestoredSwarm := m.isRecovering(s)
 	hasSnapshot := isRestoredSwarm || s.Copy(state.OffSite).Snapshot != ""
 
 	if n := m.nodes[t.NodeID]; n != nil { // of a global service
@@ -137,6 +137,12 @@ func (m *Map) wouldStartEmpty(r *Spec, t *state.Task, s *state.VolumeSet) bool {
 	})
 }
 
+// isRecovering reports whether a lost set was lost with its swarm, and so may belong on any new node.
+func (m *Map) isRecovering(lost *state.VolumeSet) bool {
+	_, isRestoredSwarm := m.cluster.Restored()
+	return isRestoredSwarm || (lost.AwaitsRecovery() && lost.Copy(state.OffSite).Snapshot != "")
+}
+
 // hasOwnData reports whether a node has, for a task of a global service, what a lost set had on another.
 func (m *Map) hasOwnData(r *Spec, t *state.Task, lost *state.VolumeSet, n *state.Node) bool {
 	isCounterpart := func(s *state.VolumeSet) bool {
@@ -147,7 +153,7 @@ func (m *Map) hasOwnData(r *Spec, t *state.Task, lost *state.VolumeSet, n *state
 	}
 
 	if len(lost.Paths) > 0 {
-		_, isRestoredSwarm := m.cluster.Restored() // then the path is more likely a fresh checkout
+		isRestoredSwarm := m.isRecovering(lost) // then the path is more likely a fresh checkout
 		isMissing := func(name string) bool { return n.BindSources[lost.Paths[name]] != state.SourcePresent }
 		return !isRestoredSwarm && !slices.ContainsFunc(lost.Volumes, isMissing)
 	}
