@@ -135,7 +135,7 @@ func TestEveryKindOfData(t *testing.T) {
 
 	l.add(t, "second")
 	l.RunCommands(t, 1, "meshswarm stack stop all") // each set sends a final snapshot
-	l.rehearse(t)
+	t.Log(l.On(t, 1, "backup", "--verify"))
 
 	l.cutPower(t, 3)
 	l.cutPower(t, 1)

@@ -25,7 +25,7 @@ var notLabels = []string{
 	"meshswarm.alt",                                                    // the host in the names of stacks' images
 	"meshswarm.rename-from",                                            // an option of the volume driver
 	"meshswarm.tagged", "meshswarm.unchecked", "meshswarm.gofer.owner", // annotations
-	"meshswarm.lost", "meshswarm.unpushed", "meshswarm.off-site",
+	"meshswarm.lost", "meshswarm.unpushed", "meshswarm.off-site", "meshswarm.of-engine",
 }
 
 // labelRow is a row of a table in docs/reference/labels.md.
