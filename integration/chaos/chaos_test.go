@@ -21,7 +21,7 @@ import (
 
 var (
 	count = flag.Int("faults", 0, "random faults for each of the two swarms of TestChaos; 0: a few chosen ones")
-	seed  = flag.Uint64("seed", 1, "seed of TestChaos and TestDeployModel")
+	seed  = flag.Uint64("seed", 1, "seed of TestChaos, TestDeployModel and TestDeployOracle")
 )
 
 // round is one fault. Its victim is a number, "db" for the node with the database, or "leader".

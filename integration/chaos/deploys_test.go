@@ -27,7 +27,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-var operations = flag.Int("operations", 6, "random operations of TestDeployModel")
+var operations = flag.Int("operations", 6, "random operations of TestDeployModel, and rounds of TestDeployOracle")
 
 // modelFile has a start-first site, a worker, and a hook that notes its beginning and its end on the fourth node.
 const modelFile = `

@@ -7,4 +7,11 @@
 // swarms:
 //
 //	make chaos FAULTS=20 SEED=3
+//
+// TestDeployModel lets deploys overlap. TestDeployOracle changes a project in a git repository, deploys it as from a
+// laptop, and compares what the tasks see with its own record. To add a kind of change, add an entry to
+// projectOperations. What it has to result in goes into recordDeploy, or into obstacles if it has to be refused. The
+// test needs root, git and an image:
+//
+//	go run ./integration/images/load -make meshswarm-example/shell:1
 package chaos

@@ -1,0 +1,223 @@
+package chaos
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// oracleFile is a project with each kind of input. Whatever tasks can see of them is below /app, in /run/secrets, or in
+// a variable that starts with APP_. With APP_EXIT, web exits with that code before it has become healthy.
+const oracleFile = `
+x-app: &app
+  command: sleep 50000
+  stop_signal: SIGKILL
+  restart: unless-stopped
+  deploy: {update_config: {monitor: 100ms}}
+services:
+  web:
+    <<: *app
+    build: web
+    command: [sh, -c, 'test -z "$$APP_EXIT" || { sleep 1; exit $$APP_EXIT; }; exec sleep 50000']
+    healthcheck: {test: 'test -z "$$APP_EXIT"', interval: 200ms, timeout: 1m, start_period: 1m, start_interval: 200ms}
+    environment: {APP_PASSWORD: "${PASSWORD}", APP_MODE: "%[2]s", APP_EXIT: "%[3]s"}
+    volumes: [./conf:/app/conf:ro]
+    secrets: [token]
+    deploy: {replicas: 2, update_config: {monitor: 100ms, parallelism: 2}, restart_policy: {delay: 100ms}}
+  api:
+    <<: *app
+    build: api
+    image: %[1]s/acme/api
+    env_file: api.env
+    pull_policy: %[4]s
+  cache:
+    <<: *app
+    image: %[1]s/acme/cache:%[5]s
+    secrets: [token]
+    configs: [{source: settings, target: /app/settings}]
+  site:
+    <<: *app
+    image: %[1]s/acme/base:1
+    volumes: [./html:/app/html]
+    # Without a check, a server with a volume gets 90 s to warm up, which delays the undo.
+    healthcheck: {test: "true", interval: 200ms, timeout: 1m}
+secrets: {token: {file: token}}
+configs: {settings: {file: settings}}
+`
+
+// oracle is a user who deploys a project from a laptop, and knows from the manual what the tasks then have to see.
+type oracle struct {
+	*lab.Lab
+	t        *testing.T
+	random   *rand.Rand
+	node     *client.Client
+	access   string
+	registry *registry
+	project  *checkout
+	inputs
+	deployed
+
+	// values has the contents that each input has had, and serial counts all of them.
+	values map[string][]string
+	serial int
+}
+
+// TestDeployOracle changes a project in rounds of three random operations, and deploys it without flags. After exit
+// code 0, every task has to see the project. A deploy has to be refused if, and only if, a change cannot arrive or
+// would do harm, and then nothing may have changed. After an undone deploy, the tasks have to see what they saw before.
+func TestDeployOracle(t *testing.T) {
+	skiptest.NotInCI(t)
+	o := newOracle(t)
+	o.deploy()
+
+	// No operation is repeated before all have had their turn.
+	var deck []operation
+	for round := range *operations {
+		for range 3 {
+			if len(deck) == 0 {
+				deck = slices.Clone(projectOperations)
+				o.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+			}
+			t.Logf("seed %d, round %d: %s", *seed, round+1, deck[0].name)
+			deck[0].do(o)
+			deck = deck[1:]
+		}
+		o.deploy()
+	}
+}
+
+func newOracle(t *testing.T) *oracle {
+	o := &oracle{
+		t:        t,
+		random:   rand.New(rand.NewPCG(*seed, 0)),
+		access:   filepath.Join(t.TempDir(), "ada.access"),
+		registry: newRegistry(t),
+		project:  newCheckout(t),
+		inputs:   inputs{mode: "first", policy: "missing", tag: "1", releases: map[string]string{}},
+		deployed: deployed{written: map[string]string{}},
+		values:   map[string][]string{},
+	}
+	o.Lab = lab.NewOn(t, "", 2, 1)
+	o.node = lab.Connect(t, o.Socket(1))
+	o.On(t, 1, "access", "add", "--role", "admin", "--output", o.access, "ada")
+
+	o.registry.push("acme/base", "1", baseRelease)
+	o.pushCache()
+
+	for _, dir := range []string{"web", "api"} {
+		o.project.commit(dir+"/Dockerfile", "FROM "+o.registry.addr+"/acme/base:1\nCOPY src /app/src\n")
+	}
+	for _, path := range []string{"web/src/main", "api/src/main", "conf/main", "token", "settings"} {
+		o.edit(path)
+	}
+	for _, path := range slices.Concat(optionalFiles, pages) {
+		o.edit(path)
+	}
+	o.project.commit(".gitignore", "/.env\n/html/assets/\n/html/uploads/\n")
+	o.project.write("html/assets/first.js", o.newValue("asset"))
+	o.editVariables()
+	return o
+}
+
+func (o *oracle) writeComposeFile(exit string) {
+	file := fmt.Sprintf(oracleFile, o.registry.addr, o.mode, exit, o.policy, o.tag)
+	if file != o.project.files["compose.yaml"] {
+		o.project.commit("compose.yaml", file)
+	}
+}
+
+// run runs a command in the checkout, and reports whether it has exited with 0.
+func (o *oracle) run(args ...string) (output string, succeeded bool) {
+	ctx, cancel := context.WithTimeout(o.t.Context(), 10*time.Minute)
+	defer cancel()
+
+	cmd := o.project.command(ctx, append([]string{o.Binary, "-H", o.access}, args...)...)
+	began := time.Now()
+	out, err := cmd.CombinedOutput()
+	o.t.Logf("%s: %v after %.1f s\n%s", strings.Join(args, " "), cmd.ProcessState, time.Since(began).Seconds(), out)
+	check(o.t, ctx.Err())
+	return string(out), err == nil
+}
+
+func (o *oracle) must(args ...string) {
+	o.t.Helper()
+	if _, succeeded := o.run(args...); !succeeded {
+		o.t.Fatalf("`%s` has failed, although nothing stands in its way", strings.Join(args, " "))
+	}
+}
+
+// deploy deploys the project, and follows the advice of each refusal. It ends the registry's outage.
+func (o *oracle) deploy() {
+	for len(o.obstacles()) > 0 {
+		o.deployRefused()
+	}
+
+	o.writeComposeFile("")
+	before := o.taskIDs()
+	seenBefore := o.sights
+	if o.removesLeftovers {
+		o.must("deploy", "--remove-leftovers", "shop")
+	} else {
+		o.must("deploy", "shop")
+	}
+
+	o.recordDeploy()
+	o.checkTasks("after exit code 0")
+
+	// The files of site have a history, which is a part of its spec.
+	after := o.taskIDs()
+	for _, service := range []string{"web", "api", "cache"} {
+		if maps.Equal(seenBefore[service], o.sights[service]) && !slices.Equal(before[service], after[service]) {
+			o.t.Fatalf("the deploy has replaced the tasks of %s, although none of its inputs has changed", service)
+		}
+	}
+	o.registry.setOutage(noOutage)
+}
+
+// deployCrashing deploys the project's changes together with one that makes web exit with a code.
+func (o *oracle) deployCrashing(code string) {
+	o.writeComposeFile(code)
+	if _, succeeded := o.run("deploy", "shop"); succeeded {
+		o.t.Fatalf("the deploy has exited with 0, although web exits with %s before it is healthy", code)
+	}
+
+	history := o.history()
+	if last := history[len(history)-1]; last.Outcome != state.DeployFailed {
+		o.t.Fatalf("the outcome of the last deploy, %d, is %q, want a failure", last.Number, last.Outcome)
+	}
+	o.checkTasks("after an undone deploy")
+}
+
+// deployRefused checks that a deploy is refused, and removes the obstacles that it names.
+func (o *oracle) deployRefused() {
+	o.writeComposeFile("")
+	obstacles := o.obstacles()
+	before := o.objects()
+	out, succeeded := o.run("deploy", "shop")
+	if succeeded {
+		o.t.Fatalf("the deploy has exited with 0, although %s", obstacles[0].cause)
+	}
+
+	o.checkObjects(before)
+	o.checkTasks("after a refusal")
+
+	named := slices.DeleteFunc(slices.Clone(obstacles), func(b obstacle) bool { return !b.isNamedIn(out) })
+	if len(named) == 0 {
+		o.t.Fatalf("%s, but the refusal does not name %q", obstacles[0].cause, obstacles[0].words)
+	}
+	for _, b := range named {
+		b.remove()
+	}
+}
