@@ -238,4 +238,3 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 func unnamed(m container.MountPoint) bool {
 	return m.RW && (state.IsKept(m.Name) || randomName.MatchString(m.Name))
 }
-

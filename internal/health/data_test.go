@@ -35,6 +35,7 @@ func TestPathProblems(t *testing.T) {
 	} {
 		s := swarm.Service{ID: "s"}
 		s.Spec.Name, s.Spec.Labels = "db", map[string]string{c.label: "1", state.LabelKeepUnnamed: "true"}
+		s.Spec.Labels[state.LabelStack] = "shop"
 		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
 		path := state.DataPath{Kind: c.kind, Path: "/data", Volume: "v", Service: "db", Slot: 1}
 		got := pathProblems(nodes, []swarm.Service{s}, map[string][]*swarm.Task{"s": {&running}},
@@ -111,6 +112,7 @@ func TestShieldIsNoProblem(t *testing.T) {
 	for _, keeps := range []string{"true", "false"} {
 		s := swarm.Service{ID: "s"}
 		s.Spec.Name, s.Spec.Labels = "web", map[string]string{state.LabelKeepUnnamed: keeps}
+		s.Spec.Labels[state.LabelStack] = "shop"
 		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
 			Mounts: []mount.Mount{{Type: mount.TypeBind, Source: "/srv/shop", Target: "/app"}},
 		}

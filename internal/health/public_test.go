@@ -42,6 +42,7 @@ func TestPublic(t *testing.T) {
 			}
 		},
 		"loses the files in /var/lib/db whenever a task is replaced": func(s *Swarm) {
+			s.Services[0].Spec.Labels = map[string]string{state.LabelStack: "shop"}
 			path := state.DataPath{Kind: state.PathDropped, Path: "/var/lib/db", Service: "web"}
 			s.Stats.Paths = []state.NodePath{{DataPath: path, NodeID: "n"}}
 		},

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // The node reports the first files in an unnamed volume late, and the rehearsal waits for that.
@@ -25,6 +26,29 @@ func TestRehearsalRightAfterDeploy(t *testing.T) {
 		if !report.Passed || !slices.ContainsFunc(report.Parts, hasIt) {
 			s.Errorf("the rehearsal has not checked %s: %+v", volume, report)
 		}
+	})
+}
+
+// A volume that the backup has left out holds its task back, although the task's other volume is restored.
+func TestRecoveryWithoutOneVolume(t *testing.T) {
+	Run(t, oneManager, func(s *Swarm) {
+		spec := Compose(Service("app", 1))
+		spec.Labels[state.LabelMountBackup+"/large"] = "false"
+		spec.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{
+			{Type: mount.TypeVolume, Source: "app", Target: "/data"},
+			{Type: mount.TypeVolume, Source: "large", Target: "/large"},
+		}
+		s.KeepBackups()
+		s.Deploy("shop", spec)
+		s.Pass(2 * time.Minute)
+
+		s.PowerOff()
+		next := s.Recover(oneManager)
+		next.RemoveLostNodes()
+		s.Must(next.RestoreVolumes())
+		next.Pass(2 * time.Minute)
+
+		next.AwaitRunning("app", 0)
 	})
 }
 

@@ -140,7 +140,7 @@ func (m *Map) wouldStartEmpty(r *Spec, t *state.Task, s *state.VolumeSet) bool {
 // isRecovering reports whether a lost set was lost with its swarm, and so may belong on any new node.
 func (m *Map) isRecovering(lost *state.VolumeSet) bool {
 	_, isRestoredSwarm := m.cluster.Restored()
-	return isRestoredSwarm || (lost.AwaitsRecovery() && lost.Copy(state.OffSite).Snapshot != "")
+	return isRestoredSwarm || lost.AwaitsRecovery()
 }
 
 // hasOwnData reports whether a node has, for a task of a global service, what a lost set had on another.

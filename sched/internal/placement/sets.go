@@ -138,6 +138,13 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 			return whyVanished(name, holder)
 		}
 	}
+
+	for _, l := range m.lostVolumes(r, t) { // that the backup has left out
+		if m.view.VolumeSetOf(l.Name) == nil && len(m.replacements(r, l)) == 0 {
+			return whyLost(l)
+		}
+	}
+
 	if t.NodeID != "" && t.NodeID != first.Holder {
 		return reason.Sprintf("its volume %s is on node %s, and has copies or is moving", volume, holder.Name())
 	}
