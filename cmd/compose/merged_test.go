@@ -50,7 +50,7 @@ func TestMergedAgain(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v in\n%s", err, text)
 			}
-			if diff := cmp.Diff(meant(want), meant(got)); diff != "" {
+			if diff := cmp.Diff(meant(want), meant(got), cmp.AllowUnexported(Service{})); diff != "" {
 				t.Errorf("it means something else (-file +printed):\n%s\n%s", diff, text)
 			}
 			again, _, err := Merged(t.Context(), printed())
@@ -108,7 +108,7 @@ func TestMergedRaw(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v in\n%s", err, text)
 			}
-			if diff := cmp.Diff(meant(want), meant(got)); diff != "" {
+			if diff := cmp.Diff(meant(want), meant(got), cmp.AllowUnexported(Service{})); diff != "" {
 				t.Errorf("it means something else (-file +printed):\n%s\n%s", diff, text)
 			}
 		})

@@ -125,7 +125,7 @@ func TestOlderStackNamesWhatItLacks(t *testing.T) {
 	}{
 		"a deploy":  {files: plain, running: plain, want: []string{"Stack s has older defaults: --dry-run"}},
 		"a dry run": {files: plain, running: plain, dryRun: true, want: []string{"peers for s_a: "}},
-		"a first site": {files: site, running: plain,
+		"a first site": {files: site, running: plain, dryRun: true,
 			want: []string{"add meshswarm.update.order=auto under deploy.labels"}},
 		"today's defaults": {files: site, running: plain, record: &state.StackRecord{Defaults: defaults.Today}},
 		"a new stack":      {files: site},
