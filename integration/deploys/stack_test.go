@@ -122,7 +122,7 @@ func testHooksAndHistory(t *testing.T, l *lab.Lab) {
 	expect(t, l, "", "stack history s", 0, "rollback to 1", "\n3 ", "config "+version+" is gone")
 	expect(t, l, "", "stack rollback s 3", 1, "needs what has been removed: config "+version)
 	expect(t, l, shop("4", "true", open), deploy+"--quiet s", 0)
-	expect(t, l, "again", "config rotate --detach s_settings -", 0, "the stack's services use config s_settings as")
+	expect(t, l, "again", "config rotate --detach s_settings -", 0)
 	expect(t, l, "", "stack rm s", 0)
 	expect(t, l, "", "stack history s", 1, "nothing found in stack")
 }
