@@ -200,10 +200,17 @@ func (a *archiver) awaitEdition(t *testing.T, edition string) {
 	a.await(t, "in an unnamed volume", "exec", "blog_app", "/small", "cat", "/cache/note")
 }
 
-// testUnchangedDeploy: this program makes the same specs and seeds of the deployer's project as the release did.
+// testUnchangedDeploy: this program makes the same specs and seeds of the deployer's project as the release did, once
+// the conflict that the release has left is settled.
 func (a *archiver) testUnchangedDeploy(t *testing.T) {
-	a.ci.deployUnchanged(t, a.external.Path("archiver/blog/compose.yaml"), "blog")
+	file := a.external.Path("archiver/blog/compose.yaml")
+	a.ci.deployRefused(t, file, "blog", "both a task and your checkout have changed ./site/contested")
+	a.do(t, "cp", a.external.Path("archiver/blog/site/contested"), "blog_app:/site/contested")
+
+	a.ci.deployUnchanged(t, file, "blog")
 	a.testHistory(t)
+
+	a.do(t, "exec", "blog_app", "/small", "write", "/site/contested", "from a task")
 }
 
 // testRollback: the node's record of the seed tells the project's files from those that a task has written.

@@ -212,13 +212,20 @@ func machineAddr(t *testing.T) string {
 }
 
 // testUnchangedDeploy: the records of the stack's defaults, of its build and of its files' origins give the same specs.
-// A checkout that lacks an untracked file does not remove it.
+// A checkout that lacks an untracked file is refused.
 func (c *crashed) testUnchangedDeploy(t *testing.T) {
-	if err := os.Remove(c.external.Path("crashed/cafe/menu/untracked")); err != nil {
+	file, untracked := c.external.Path("crashed/cafe/compose.yaml"), c.external.Path("crashed/cafe/menu/untracked")
+	aside := c.external.Path("untracked")
+
+	if err := os.Rename(untracked, aside); err != nil {
+		t.Fatal(err)
+	}
+	c.deployRefused(t, file, "cafe", "--remove-leftovers")
+	if err := os.Rename(aside, untracked); err != nil {
 		t.Fatal(err)
 	}
 
-	c.deployUnchanged(t, c.external.Path("crashed/cafe/compose.yaml"), "cafe")
+	c.deployUnchanged(t, file, "cafe")
 	c.testHistory(t)
 	c.testTask(t)
 }

@@ -96,6 +96,8 @@ func TestReleasedBackup(t *testing.T) {
 		d.node = replaceMachine(t, f, d.external, "project/outside.conf", "deployer", deployerAddr)
 		d.do(t, "image", "load", "--input", d.external.Path("small.tar"))
 		d.testHistory(t)
+		d.await(t, "has its files in /cache", "service", "ps", "--no-trunc", "wiki_app") // which the backup lacks
+		d.do(t, "service", "update", "--detach", "--label-add", "meshswarm.volumes.wait=0s", "wiki_app")
 		d.awaitEdition(t, "second")
 		d.do(t, "volume", "restore", "wiki_data")
 		d.await(t, "newest", "exec", "wiki_db", "/small", "cat", "/store/note")
@@ -169,6 +171,16 @@ func (n *node) deployUnchanged(t *testing.T, file, stack string, flags ...string
 	n.do(t, append([]string{"deploy", stack, "--wait", "--wait-timeout", "2m", "--compose-file", file}, flags...)...)
 	if now := tasks(); now != before {
 		t.Errorf("the stack has the tasks %q after %q", now, before)
+	}
+}
+
+// deployRefused runs a deploy that has to fail with a text.
+func (n *node) deployRefused(t *testing.T, file, stack, want string) {
+	t.Helper()
+
+	out, err := lab.Command(n.program, []string{"MESHSWARM_HOST=" + n.host}, "deploy", stack, "--compose-file", file)
+	if err == nil || !strings.Contains(out, want) {
+		t.Fatalf("the deploy ends with %v, want a refusal with %q:\n%s", err, want, out)
 	}
 }
 
