@@ -77,7 +77,7 @@ func (u *updater) mayStillWarmUp(client, server *serviceInfo, t *state.Task) boo
 	if t.RunningAt.IsZero() || t.Readiness != nil || hasCheck {
 		return false
 	}
-	if imageOf(client) == imageOf(server) && !u.stacks.dependsOn(client, server) {
+	if haveSameImage(&client.service.Spec, &server.service.Spec) && !u.stacks.dependsOn(client, server) {
 		return false
 	}
 	if len(state.WritableMounts(&server.service.Spec.TaskTemplate)) > 0 {
@@ -85,13 +85,6 @@ func (u *updater) mayStillWarmUp(client, server *serviceInfo, t *state.Task) boo
 	}
 	n := u.b.nodes[t.NodeID]
 	return n != nil && n.node != nil && u.order.keepsUnnamed(n, t)
-}
-
-func imageOf(s *serviceInfo) string {
-	if c := s.service.Spec.TaskTemplate.ContainerSpec; c != nil {
-		return c.Image
-	}
-	return ""
 }
 
 // neighborsReady returns when the last of the services that s may need became ready. That is now while one is starting,
