@@ -1,7 +1,6 @@
 package stack
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -46,12 +45,10 @@ func (plan *stackPlan) planRotated(ctx context.Context, k *stackContent, known [
 			"new content into the project; nothing was changed", plan.contentAt(k, want.Name), k.Name, want.Name)
 	}
 
-	plan.note("%s %s keeps its rotated content, because the project has one that was replaced", k.Name, want.Name)
+	plan.note("%s %s was rotated, and keeps its new content. The project still has the old one: to go back to that, "+
+		"run `meshswarm %[1]s rotate %[2]s FILE`", k.Name, want.Name)
 	want.Data = present.Spec.Data
 	plan.keepContent(k, present, want)
-
-	step := &plan.steps[len(plan.steps)-1]
-	step.why = cmp.Or(step.why, "it was rotated, and the files have a replaced content")
 	return true, nil
 }
 

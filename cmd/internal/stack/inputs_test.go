@@ -55,6 +55,9 @@ func TestRotatedContentStays(t *testing.T) {
 			plan.node, _ = client.NewClientWithOpts(client.WithHost("tcp://" + server.Listener.Addr().String()))
 			defer plan.node.Close()
 
+			var notes strings.Builder
+			plan.p.Err = &notes
+
 			want := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "c"}, Data: []byte("leaked")}
 			got := fmt.Sprint(plan.planContent(t.Context(), &stackConfigs, false, want))
 			for _, step := range plan.steps {
@@ -62,6 +65,16 @@ func TestRotatedContentStays(t *testing.T) {
 			}
 			if !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
+			}
+
+			if c.want != "keep c new" {
+				return
+			}
+			if err := plan.prepare(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if got := notes.String(); strings.Count(got, "note:") != 1 || !strings.Contains(got, "config rotate c") {
+				t.Errorf("the notes are %q, want one that names the way back", got)
 			}
 		})
 	}
