@@ -27,7 +27,7 @@
 // Specs that the managers would refuse in any state of the swarm are errors of the files, too. The caller passes the
 // managers' rules, and rules.go finds the key that is the cause. Notes are sorted, and a note on several services
 // appears once (notes.go). own_keys.go refuses our x- keys where they have no effect, and gaps.go lets a deploy find
-// the deployed values that an unset variable would empty.
+// the deployed values that an unset variable would empty. variables.go lists the variables without a default.
 //
 // To add a key, decide in keys.go how it is handled, add a file with its golden result to testdata/corpus, and add a
 // row to docs/reference/compose.md. A new habit of Compose also needs cmd/internal/stack/habits.go, and its name in

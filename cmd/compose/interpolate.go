@@ -24,6 +24,7 @@ func (l *load) substitute(text string, values template.Mapping) (string, error) 
 			return l.Stack, true
 		}
 		value, there := values(name)
+		l.noteLookup(name, value, there)
 		if right, ok := l.sources.included[[2]string{name, value}]; ok && there && l.env[name] != value {
 			return right, true
 		}

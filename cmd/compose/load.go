@@ -98,6 +98,8 @@ type load struct {
 	unset        []string
 	problems     []error
 	problemPaths [][]string // the places of problems
+	// lookedUp has the variables that the files have asked for, by name.
+	lookedUp map[string]Variable
 	// placeNotes are the notes on places in the files.
 	placeNotes []note
 	// unmet are those of them that may make a task fail.

@@ -65,7 +65,7 @@ func TestMergedAgain(t *testing.T) {
 func meant(s *Stack) *Stack {
 	out := *s
 	out.Notes, out.Files, out.Services = nil, nil, nil
-	out.Cautions, out.Inactive, out.Configs = nil, nil, nil
+	out.Cautions, out.Inactive, out.Configs, out.Variables = nil, nil, nil, nil
 	for _, one := range s.Configs {
 		one.Gaps = nil
 		out.Configs = append(out.Configs, one)

@@ -47,6 +47,7 @@ func (l *load) translate() (*Stack, error) {
 		return nil, l.withUnset(errors.Join(l.problems...))
 	}
 	l.collectNotes()
+	l.stack.Variables = l.findVariables()
 	return l.stack, nil
 }
 

@@ -33,6 +33,8 @@ type Stack struct {
 	Notes []string
 	// Cautions are the few notes that a deploy prints, too.
 	Cautions []string
+	// Variables are those that the files use without a default.
+	Variables []Variable
 	// Inactive are the names, in the swarm, of the services whose profiles are not enabled.
 	Inactive []string
 	// Files are the files that were read; "-" is the standard input.

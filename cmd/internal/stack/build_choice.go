@@ -54,6 +54,7 @@ func chooseBuilds(
 			continue
 		}
 		o.addBuildable(s, source, imageOfSpec(c.deployed[s.Spec.Name].Spec))
+		o.recordBuilder(s)
 	}
 	return errors.Join(append(problems, ctx.Err())...)
 }
@@ -86,6 +87,9 @@ func (c *buildChooser) sourceOf(ctx context.Context, s *compose.Service) (imageS
 	switch {
 	case !c.o.noBuild && !c.o.Sealed && !isBuiltElsewhere && image.HasContext(b):
 		return fromBuild, nil
+	case !c.o.noBuild && c.o.hasLostContext(s):
+		return fromBuild, fmt.Errorf("%s is missing or has no Dockerfile, but this checkout has built the image "+
+			"before: correct the build section, or add --no-build to deploy the newest build", b.Context)
 	case c.hasBuild(ctx, s):
 		return fromSwarm, nil
 	case (c.o.noBuild || c.o.Sealed) && !asksForBuild:

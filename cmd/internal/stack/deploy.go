@@ -102,6 +102,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 			return err
 		}
 	}
+	obstacles = errors.Join(obstacles, o.checkVariables(stack))
 	obstacles = errors.Join(obstacles, checkBuilds(ctx, p, node, stack, o))
 	obstacles = errors.Join(obstacles, o.checkFiles())
 	if err := omitSharedAliases(ctx, p, node, o); err != nil {

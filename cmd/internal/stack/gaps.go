@@ -10,7 +10,7 @@ import (
 // A gap that the last deploy had, too, is no cause of a difference. So the stack's record has them, among its notes.
 func (plan *stackPlan) checkGaps() error {
 	var losses []error
-	var causes []string
+	causes := slices.Clone(plan.o.lostVariables) // each is reported once
 	report := func(cause string, loss error) {
 		if loss != nil && !slices.Contains(causes, cause) {
 			causes = append(causes, cause)

@@ -27,6 +27,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		return err
 	}
 
+	plan.keepBuilders()
 	plan.applyDefaults()
 	plan.linkVolumes()
 	for i := range plan.stack.Services {

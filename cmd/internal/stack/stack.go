@@ -212,6 +212,8 @@ type Options struct {
 	origin string
 	projectFiles
 	notebook
+	// lostVariables are the variables that checkVariables has refused.
+	lostVariables []string
 	// found has the stack's defaults and notes, once askDefaults has run.
 	found *defaults.Stack
 	// files has the positions of what has been loaded.

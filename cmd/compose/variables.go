@@ -1,0 +1,128 @@
+package compose
+
+import (
+	"iter"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// Variable is a variable that the files use without a default.
+type Variable struct {
+	Name string
+	// At is the file and line of its first use, as the prefix of a message.
+	At string
+	// IsSet is also true if the value is empty. HasValue is not.
+	IsSet, HasValue bool
+	// Services are the keys of the services that use it. IsShared is set if something else does: a volume, say, or a
+	// service that another one extends.
+	Services []string
+	IsShared bool
+}
+
+// noteLookup remembers what a variable was. Included files have their own variables, and one value is enough.
+func (l *load) noteLookup(name, value string, isSet bool) {
+	if l.lookedUp == nil {
+		l.lookedUp = map[string]Variable{}
+	}
+
+	v := l.lookedUp[name]
+	l.lookedUp[name] = Variable{Name: name, IsSet: v.IsSet || isSet, HasValue: v.HasValue || value != ""}
+}
+
+// plainUse matches $NAME and ${NAME}. It also matches $$, so that an escaped dollar sign begins no variable.
+var plainUse = regexp.MustCompile(`\$\$|\$\{([A-Za-z_]\w*)\}|\$([A-Za-z_]\w*)`)
+
+// variableFinder collects the variables of the files.
+type variableFinder struct {
+	*load
+	found map[string]Variable
+	// extended has the keys of the services that others extend.
+	extended map[string]bool
+}
+
+// findVariables returns the variables that the files use without a default, sorted by name.
+func (l *load) findVariables() (all []Variable) {
+	f := &variableFinder{load: l, found: map[string]Variable{}, extended: map[string]bool{}}
+	for _, file := range l.sources.files {
+		for _, doc := range file.docs {
+			f.inDocument(file.name, root(doc))
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(f.found)) {
+		v := f.found[name]
+		v.IsShared = v.IsShared || slices.ContainsFunc(v.Services, func(key string) bool { return f.extended[key] })
+		all = append(all, v)
+	}
+	return all
+}
+
+func (f *variableFinder) inDocument(file string, top *yaml.Node) {
+	for key, section := range entriesOf(top) {
+		switch {
+		case key == "name", strings.HasPrefix(key, "x-"): // an anchor counts where it is used
+		case key == "services":
+			for service, n := range entriesOf(section) {
+				base := child(n, "extends")
+				f.extended[scalar(base)] = true
+				f.extended[scalar(child(base, "service"))] = true
+				f.inNode(file, service, n, map[*yaml.Node]bool{})
+			}
+		default:
+			f.inNode(file, "", section, map[*yaml.Node]bool{})
+		}
+	}
+}
+
+// entriesOf yields the keys and values of a mapping, in their order. What a "<<" merges has the key "".
+func entriesOf(n *yaml.Node) iter.Seq2[string, *yaml.Node] {
+	return func(yield func(string, *yaml.Node) bool) {
+		if n == nil {
+			return
+		}
+
+		content := resolved(n).Content
+		for i := 0; i+1 < len(content); i += 2 {
+			if !yield(strings.TrimPrefix(content[i].Value, "<<"), content[i+1]) {
+				return
+			}
+		}
+	}
+}
+
+// inNode adds the variables below a node. service is "" outside the services.
+func (f *variableFinder) inNode(file, service string, n *yaml.Node, seen map[*yaml.Node]bool) {
+	n = resolved(n)
+	if seen[n] {
+		return
+	}
+	seen[n] = true
+
+	for _, m := range plainUse.FindAllStringSubmatch(n.Value, -1) {
+		f.add(m[1]+m[2], service, placeIn(file, n))
+	}
+	for _, c := range n.Content {
+		f.inNode(file, service, c, seen)
+	}
+}
+
+func (f *variableFinder) add(name, service, at string) {
+	v, isKnown := f.found[name]
+	if !isKnown {
+		if v, isKnown = f.lookedUp[name]; !isKnown {
+			return
+		}
+		v.At = at
+	}
+
+	if service == "" {
+		v.IsShared = true
+	} else if !slices.Contains(v.Services, service) {
+		v.Services = append(v.Services, service)
+	}
+	f.found[name] = v
+}
