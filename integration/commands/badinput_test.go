@@ -52,7 +52,7 @@ func TestBadInput(t *testing.T) {
 
 	t.Run("unknown image", func(t *testing.T) {
 		l.On(t, 1, "service", "create", "--detach", "--name", "noimage", "--restart-condition", "none",
-			"--no-resolve-image", "meshswarm-test/no-such-image:1")
+			"meshswarm-test/no-such-image:1")
 		l.PsShows(t, "noimage", "meshswarm-test/no-such-image:1")
 	})
 	t.Run("failing program", func(t *testing.T) {

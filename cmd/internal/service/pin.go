@@ -34,6 +34,7 @@ func pinImage(ctx context.Context, p *command.Program, node *client.Client, spec
 	}
 
 	user := TagUser{Name: spec.Name, Has: current, WithoutCheck: "add --no-resolve-image"}
+	user.IsCreatedAlone = current == nil
 	if current != nil {
 		user.Unchanged = hasTag(*current, name)
 		user.WantsNewest = IsPinnedTo(*current, name) // nothing else is a reason to name the same tag again

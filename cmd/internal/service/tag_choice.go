@@ -32,6 +32,9 @@ type TagUser struct {
 	WantsNewest bool
 	// WithoutCheck says how the command can do without the registry's answer, as in "add --no-resolve-image".
 	WithoutCheck string
+	// IsCreatedAlone is set for `service create`. As with Docker, that goes on without a registry that cannot be
+	// reached, because the nodes may have the image.
+	IsCreatedAlone bool
 }
 
 func (u TagUser) String() string {
@@ -120,7 +123,8 @@ func (t *Tag) chooseForNewTag(ctx context.Context, node *client.Client, u TagUse
 
 	other, err := lastPinned(ctx, node, t.Name)
 	if other == nil {
-		return Choice{}, IsOfficial(t.Name), err
+		isOffline := u.IsCreatedAlone && !errdefs.IsConflict(t.Err)
+		return Choice{}, IsOfficial(t.Name) || isOffline, err
 	}
 	if hasStoredLogin(ctx, node, t.Name, TagUser{Name: other.Spec.Name, Has: &other.Spec.TaskTemplate}) {
 		return Choice{}, false, nil
