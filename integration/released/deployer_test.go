@@ -9,6 +9,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -96,8 +97,7 @@ func TestReleasedBackup(t *testing.T) {
 		d.node = replaceMachine(t, f, d.external, "project/outside.conf", "deployer", deployerAddr)
 		d.do(t, "image", "load", "--input", d.external.Path("small.tar"))
 		d.testHistory(t)
-		d.await(t, "has its files in /cache", "service", "ps", "--no-trunc", "wiki_app") // which the backup lacks
-		d.do(t, "service", "update", "--detach", "--label-add", "meshswarm.volumes.wait=0s", "wiki_app")
+		d.giveUpUnnamed(t)
 		d.awaitEdition(t, "second")
 		d.do(t, "volume", "restore", "wiki_data")
 		d.await(t, "newest", "exec", "wiki_db", "/small", "cat", "/store/note")
@@ -106,6 +106,17 @@ func TestReleasedBackup(t *testing.T) {
 		d.await(t, "last", "exec", "ended", "/small", "cat", "/store/note")
 		d.testWildcard(t)
 	})
+}
+
+// giveUpUnnamed follows the advice for the unnamed volume that the application waits for, and that the backup lacks.
+func (d *deployer) giveUpUnnamed(t *testing.T) {
+	t.Helper()
+
+	tasks := []string{"service", "ps", "--no-trunc", "wiki_app"}
+	d.await(t, "meshswarm volume rm --force wiki_app.1.unnamed-", tasks...)
+
+	name := regexp.MustCompile(`wiki_app\.1\.unnamed-\w+`).FindString(d.do(t, tasks...))
+	d.do(t, "volume", "rm", "--force", name)
 }
 
 // backups returns the paths of the state backups in the bucket.

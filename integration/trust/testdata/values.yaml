@@ -22,7 +22,7 @@ services:
     extra_hosts: ["hush.test:192.0.2.1"]
     external_links: [hush]
     cgroup_parent: hush
-    devices: [{source: /dev/null, target: /dev/hush, permissions: rw}]
+    devices: [{source: /dev/hush/../null, target: /dev/hush, permissions: rw}]
     healthcheck: {test: [CMD, hush]}
     networks: {app: {interface_name: hush}}
     ports: [{target: 80, published: "18762", app_protocol: hush}]
