@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/docker/docker/api/types/mount"
@@ -50,8 +51,8 @@ func TestMissingDirectories(t *testing.T) {
 // All kinds of mounts work. The task's named volumes are known as its service's, and unnamed ones are removed with it.
 func TestVolumes(t *testing.T) {
 	t.Parallel()
-	changed := make(chan struct{}, 10)
-	n := newNode(t, engine(t), func(c *docker.Config) { c.VolumesChanged = func() { changed <- struct{}{} } })
+	var changed atomic.Bool
+	n := newNode(t, engine(t), func(c *docker.Config) { c.VolumesChanged = func() { changed.Store(true) } })
 	e := n.life(t)
 	name := "meshswarm-test-" + state.NewID()
 	for _, v := range []string{name + "-1", name + "-disk"} {
@@ -108,7 +109,7 @@ func TestVolumes(t *testing.T) {
 		v.Labels[state.LabelSlot] != "1" {
 		t.Errorf("the named volume: %+v, %v", v, err)
 	}
-	if len(changed) == 0 {
+	if !changed.Load() {
 		t.Error("the new volume was not reported")
 	}
 	data, err := dataVolumes(t, e, name)

@@ -27,7 +27,7 @@ func TestCheckoutThatLostItsContext(t *testing.T) {
 		o := Options{origin: step.origin, noBuild: step.noBuild, notebook: notebook{known: record}}
 		m := &imageManager{inSwarm: "b", origin: "built"}
 		plan, err := m.planImages(t, "web: {build: "+step.context+"}", o)
-		if (err != nil) != step.isRefused || step.isRefused && !strings.Contains(fmt.Sprint(err), "--no-build") {
+		if (err != nil) != step.isRefused || (step.isRefused && !strings.Contains(fmt.Sprint(err), "--no-build")) {
 			t.Fatalf("%s: got %v, want a refusal: %t", step.what, err, step.isRefused)
 		}
 		if err != nil {
