@@ -428,7 +428,7 @@ func (sb *taskSandbox) hostConfig(spec *swarm.ContainerSpec, s sandbox.Spec, tun
 	return h
 }
 
-// hostname returns the task's host name: that of the spec, the one that it has inherited, or the start of its ID.
+// hostname returns the spec's host name, or else the name that the task has inherited, or else the start of its ID.
 func (sb *taskSandbox) hostname(spec *swarm.ContainerSpec) string {
 	return cmp.Or(spec.Hostname, sb.task.Task.DefaultHostname())
 }

@@ -25,7 +25,7 @@ type extension struct {
 	near *regexp.Regexp
 	// typos is how many letters a misspelling may differ in.
 	typos int
-	// isOurs tells our use of a common word from that of other tools. If it is nil, the key is always ours.
+	// isOurs reports whether a key that other tools use too is meant for us. If it is nil, the key is always ours.
 	isOurs func(path []string, value *yaml.Node) bool
 }
 

@@ -123,7 +123,7 @@ func (found *storeSurvey) add(ctx context.Context, v state.View, used *usedStore
 
 // takeOver makes the swarm the owner of its off-site stores, and waits for its first backup. One commit decides that,
 // and each writer claims a store before its first change. So a take-over completes by itself after an interruption,
-// and that of a restored swarm does not wait for a store that is down.
+// and a restored swarm does not wait for a store that is down.
 func (r request) takeOver() (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), firstBackupTime)
 	defer cancel()
@@ -197,8 +197,8 @@ func isCurrent(v state.View, s *state.VolumeSet) bool {
 	return !s.Behind()
 }
 
-// claimStores claims the stores, and waits for the first backup. It returns the first failure, beginning with
-// that of the survey.
+// claimStores claims the stores, and waits for the first backup. It returns first if that is not nil, and
+// otherwise its own first failure.
 func (r request) claimStores(ctx context.Context, first error) error {
 	v := r.cluster.Store().View()
 	for _, used := range usedStores(v) {

@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// pinHooks gives a service's pre_start hooks exact images. By a tag alone, a node could find an old image, or that of
-// another stack.
+// pinHooks gives a service's pre_start hooks exact images. By a tag alone, a node could find an old image, or another
+// stack's.
 func (plan *stackPlan) pinHooks(ctx context.Context, s *compose.Service) error {
 	have := plan.have.services[s.Spec.Name]
 	var had []string

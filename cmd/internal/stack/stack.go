@@ -199,8 +199,8 @@ type Options struct {
 
 	// Detach is set if the command returns once the deploy has done what it can do at once.
 	Detach bool
-	// waitTimeout limits the watching of the whole deploy, and tasksTimeout that of its tasks, from when all services
-	// have their specs. Zero is no limit.
+	// waitTimeout limits the wait for the whole deploy. tasksTimeout limits the wait for its tasks, which begins when
+	// all services have their specs. Zero is no limit.
 	waitTimeout, tasksTimeout time.Duration
 
 	auth, Prune, Quiet  bool

@@ -20,8 +20,8 @@ func parseStore(c *state.Cluster) (*snapshot.OffSite, error) {
 	return snapshot.ParseOffSiteOf(file, c.ID, c.Generation())
 }
 
-// openOwnStore is parseStore for changes. It fails with snapshot.ErrReplaced also if the successor has left
-// no claim, because 0.6 has recovered it.
+// openOwnStore is parseStore for changes. It fails with snapshot.ErrReplaced even if the successor has left no
+// claim, as happens after a recovery by 0.6.
 func openOwnStore(ctx context.Context, v state.View) (*snapshot.OffSite, error) {
 	c := v.Cluster()
 	store, err := parseStore(c)

@@ -32,7 +32,7 @@ const (
 type pathWatch struct {
 	// needsSize is set if the path's size decides whether the backup includes it.
 	needsSize bool
-	// source is what the node last found for a bind mount there, and epoch is that of the path's set. Both change when
+	// source is what the node last found for a bind mount there, and epoch is the set's epoch. Both change when
 	// the path is created, removed or restored.
 	source state.BindSource
 	epoch  uint64
