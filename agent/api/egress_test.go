@@ -94,7 +94,7 @@ func TestOtherClientsKeepTheEgressList(t *testing.T) {
 	polltest.Until(t, "today's deploy", func() bool { return service(web).Spec.Labels["new"] == "2" })
 	want("")
 	send(update(), text(withEgress("public")), "", "public")
-	send(update()+"&rollback=previous", text(), "loses its egress list", "")
+	send(update()+"&rollback=previous", text(), "keeps its egress list", "public")
 
 	for id, next := range map[string]swarm.ServiceSpec{
 		lone: spec("a"), hooked: stackSpec("bank", "web", hook, withEgress("none")),

@@ -16,14 +16,6 @@ import (
 // This file checks a service's egress list. Nodes enforce the list, and egress_refusals.go asks them what they have
 // refused.
 
-// lostEgressWarning warns if a rollback returns to a spec from before the service had a list.
-func lostEgressWarning(s, old *state.Service, rollback bool) []string {
-	if !rollback || old.Spec.Labels[egresslist.Label] == "" || s.Spec.Labels[egresslist.Label] != "" {
-		return nil
-	}
-	return warnings("warning: service " + s.Spec.Name + " loses its egress list, because its previous spec had no list")
-}
-
 // checkEgress refuses a service whose tasks could get around their list, or around their stack's confinement.
 func checkEgress(s *state.Service) error {
 	if err := validate.Egress(&s.Spec); err != nil { // keepProtection may have added the list

@@ -20,8 +20,8 @@ import (
 const textOtherClient = "`docker stack deploy` does that by accident: use `meshswarm deploy` instead"
 
 // checkDataStays refuses an update that would replace a service's data with a bind mount or an empty volume, unless
-// state.LabelReplaceVolume confirms that. A rollback returns to a spec that has run, so it only causes warnings.
-func checkDataStays(v state.View, s, old *state.Service, rollback bool) (warnings []string, _ error) {
+// state.LabelReplaceVolume confirms that.
+func checkDataStays(v state.View, s, old *state.Service, rollback bool) error {
 	meant := state.ReplacedVolumes(s.Spec.Labels)
 	var losses []string
 	targets := slices.Clone(meant)
@@ -35,20 +35,19 @@ func checkDataStays(v state.View, s, old *state.Service, rollback bool) (warning
 	lost := strings.Join(losses, ", and ")
 	switch {
 	case rollback && lost != "":
-		return []string{fmt.Sprintf("service %s gets a directory of the node %s", s.Spec.Name, lost)}, nil
-	case rollback:
-		return nil, nil // volumeWarnings names the unnamed volumes
+		return apierr.Invalid("a rollback would give service %s a directory of the node, which may be empty, %s. If "+
+			"you do want the directory, deploy the mount with `x-mount: node`", s.Spec.Name, lost)
 	case lost != "":
-		return nil, apierr.Invalid("service %s would get a directory of the node, which may be empty, %s. %s. If you "+
+		return apierr.Invalid("service %s would get a directory of the node, which may be empty, %s. %s. If you "+
 			"do want the directory, give the service the label %s=%s (under deploy.labels, or with --label-add)",
 			s.Spec.Name, lost, textOtherClient, state.LabelReplaceVolume, strings.Join(targets, ","))
 	}
 	if p, found := droppedUnnamed(v, &s.Spec, &old.Spec); found {
-		return nil, apierr.Invalid("service %s would get an empty directory at %s in place of volume %s, because the "+
+		return apierr.Invalid("service %s would get an empty directory at %s in place of volume %s, because the "+
 			"update drops the label %s: set it to true to keep the files, or to false to start without them",
 			s.Spec.Name, p.Path, p.Volume, state.LabelKeepUnnamed)
 	}
-	return nil, nil
+	return nil
 }
 
 // volumesUnderBinds returns the project volumes of the spec old at whose targets next has bind mounts.

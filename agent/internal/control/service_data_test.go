@@ -39,9 +39,9 @@ func TestDataStays(t *testing.T) {
 	unnamed := mount.Mount{Type: mount.TypeVolume, Target: "/cache"}
 	project, keeping := dataService(projectVolume()), dataService(unnamed, keep+"true")
 	for name, c := range map[string]struct {
-		old, next        *state.Service
-		empty, rollback  bool
-		refusal, warning string
+		old, next       *state.Service
+		empty, rollback bool
+		refusal         string
 	}{
 		"the same volume":     {old: project, next: project},
 		"a bind mount":        {old: project, next: dataService(bindAt("/pg/")), refusal: replace + "/pg "},
@@ -51,24 +51,18 @@ func TestDataStays(t *testing.T) {
 		"a named volume":      {old: project, next: dataService(named)},
 		"over a named volume": {old: dataService(named), next: dataService(bindAt("/pg"))},
 		"back to the volume":  {old: dataService(bindAt("/pg")), next: project},
-		"a rollback": {old: project, next: dataService(bindAt("/pg")), rollback: true,
-			warning: "in place of volume notes_pg"},
+		"a rollback":          {old: project, next: dataService(bindAt("/pg")), rollback: true, refusal: "`x-mount: node`"},
 
 		"the label stays":       {old: keeping, next: keeping},
 		"the label is dropped":  {old: keeping, next: dataService(unnamed), refusal: "empty directory at /cache"},
 		"without files":         {old: keeping, next: dataService(unnamed), empty: true},
-		"by a rollback":         {old: keeping, next: dataService(unnamed), rollback: true},
 		"the label is false":    {old: keeping, next: dataService(unnamed, keep+"false")},
 		"the loss is meant":     {old: keeping, next: dataService(unnamed, replace+"/cache")},
 		"another mount is used": {old: keeping, next: dataService(bindAt("/cache"))},
 	} {
 		v := viewOf(t, &state.Node{ID: "n", Paths: []state.DataPath{
 			{Kind: state.PathKept, Path: "/cache", Volume: "db.1.unnamed-aaaaaaaa", Service: "db", Unused: c.empty}}})
-		warnings, err := checkDataStays(v, c.next, c.old, c.rollback)
-		wantRefusal(t, name, err, c.refusal)
-		if got := strings.Join(warnings, "\n"); (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {
-			t.Errorf("%s: the warnings are %q, want %q", name, got, c.warning)
-		}
+		wantRefusal(t, name, checkDataStays(v, c.next, c.old, c.rollback), c.refusal)
 	}
 }
 

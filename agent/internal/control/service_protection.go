@@ -28,6 +28,8 @@ type protection struct {
 	noun string
 	// labels returns the labels that carry the protection over from the present spec to the next.
 	labels func(next, present *swarm.ServiceSpec) map[string]string
+	// rollsBack is set if a rollback takes it away, together with the update that has added it.
+	rollsBack bool
 }
 
 // protections has those first that the later ones depend on.
@@ -36,10 +38,11 @@ var protections = []protection{
 		state.LabelVolumePlacement)},
 	{name: "backup", noun: "backup settings", labels: backupLabels},
 	{name: "replication", noun: "replication", labels: replicationLabels},
-	{name: "sites", noun: "sites", labels: sameLabels(state.LabelWeb)},
-	{name: "probes", labels: probeLabels},
+	{name: "sites", noun: "sites", labels: sameLabels(state.LabelWeb), rollsBack: true},
+	{name: "probes", labels: probeLabels, rollsBack: true},
 	{name: "addresses", noun: "bound addresses", labels: addressLabels},
 	{name: "egress", noun: "egress list", labels: sameLabels(egresslist.Label)},
+	{name: "variables", noun: "secrets as variables", labels: secretEnvLabels, rollsBack: true},
 }
 
 // forClient returns the backend for a request that carries the specs of services.
@@ -70,7 +73,8 @@ func (b *Backend) keepProtection(next, present *swarm.ServiceSpec) (warning []st
 
 		isKept, err := p.keep(next, present)
 		if err != nil {
-			return nil, err
+			return nil, apierr.Invalid("service %s has a protection (%s) that does not fit this update: %w. To give it "+
+				"up, %s", next.Name, p.name, err, howToRemove(p.name))
 		}
 		if isKept && p.noun != "" {
 			names = append(names, p.name)
@@ -86,7 +90,8 @@ func (b *Backend) keepProtection(next, present *swarm.ServiceSpec) (warning []st
 		strings.Join(nouns, ", "), howToRemove(names...))), nil
 }
 
-// keep adds the protection's labels that next lacks, and reports whether there were any.
+// keep adds the protection's labels that next lacks, and reports whether there were any. The error says why they
+// do not fit.
 func (p protection) keep(next, present *swarm.ServiceSpec) (isKept bool, _ error) {
 	labels := map[string]string{}
 	maps.Copy(labels, p.labels(next, present))
@@ -99,8 +104,7 @@ func (p protection) keep(next, present *swarm.ServiceSpec) (isKept bool, _ error
 	next.Labels = labels // other specs may share the old map
 
 	if err := whyInvalid(*next); err != nil && whyInvalid(sent) == nil {
-		return false, apierr.Invalid("service %s has a protection (%s) that does not fit this update: %w. To give it "+
-			"up, %s", next.Name, p.name, err, howToRemove(p.name))
+		return false, err
 	}
 	return true, nil
 }
@@ -207,6 +211,29 @@ func addressLabels(next, present *swarm.ServiceSpec) map[string]string {
 		}
 	}
 	return labels
+}
+
+// secretEnvLabels returns the label of x-env, for the secrets that next still has, and the variables that it gives no
+// value. As a label of the service it gives the same revision, so no task restarts.
+func secretEnvLabels(next, present *swarm.ServiceSpec) map[string]string {
+	was, is := state.TaskSpecOf(present).ContainerSpec, state.TaskSpecOf(next).ContainerSpec
+	if was == nil || is == nil {
+		return nil
+	}
+	if _, isKnown := is.Labels[state.LabelSecretEnv]; isKnown {
+		return nil
+	}
+
+	pairs := slices.DeleteFunc(strings.Split(was.Labels[state.LabelSecretEnv], ","), func(pair string) bool {
+		alone := *is
+		alone.Labels = map[string]string{state.LabelSecretEnv: pair}
+		variables, _ := state.SecretVariables(&alone) // an error comes without variables
+		return len(variables) == 0
+	})
+	if len(pairs) == 0 {
+		return nil
+	}
+	return map[string]string{state.LabelSecretEnv: strings.Join(pairs, ",")}
 }
 
 // keepRenewal gives the containers the label of a renewal that the service keeps. Without it, all tasks would restart.

@@ -129,3 +129,41 @@ func TestOtherClientKeepsRenewedVolumes(t *testing.T) {
 		t.Errorf("the service has %v, and its containers %v, want generation 17", got.Spec.Labels, ofContainers)
 	}
 }
+
+func TestOtherClientKeepsSecretVariables(t *testing.T) {
+	withSecrets := func(label string, env []string, targets ...string) *swarm.ServiceSpec {
+		spec := &stackService("").Spec
+		c := spec.TaskTemplate.ContainerSpec
+		c.Env = env
+		if label != "" {
+			c.Labels = map[string]string{state.LabelSecretEnv: label}
+		}
+		for _, target := range targets {
+			c.Secrets = append(c.Secrets, &swarm.SecretReference{
+				SecretID: target, SecretName: "shop_" + target,
+				File: &swarm.SecretReferenceFileTarget{Name: target, UID: "0", GID: "0", Mode: 0o444},
+			})
+		}
+		return spec
+	}
+
+	for name, c := range map[string]struct {
+		sent *swarm.ServiceSpec
+		want string
+	}{
+		"the same file":       {withSecrets("", nil, "a", "b"), "A=a,B=b"},
+		"a secret is gone":    {withSecrets("", nil, "b"), "B=b"},
+		"all secrets are":     {withSecrets("", nil), ""},
+		"a value of its own":  {withSecrets("", []string{"A=plain"}, "a", "b"), "B=b"},
+		"the client knows it": {withSecrets("C=a", nil, "a", "b"), "C=a"},
+	} {
+		b := &Backend{isOtherClient: true}
+		if _, err := b.keepProtection(c.sent, withSecrets("A=a,B=b", nil, "a", "b")); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+
+		if got := state.TaskSpecOf(c.sent).ContainerSpec.Labels[state.LabelSecretEnv]; got != c.want {
+			t.Errorf("%s: the tasks get %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -64,19 +64,21 @@ func (b *Backend) UpdateService(
 		}
 		var kept []string
 		if rollback {
-			state.KeepProjectBinds(&s.Spec, &old.Spec)
-		} else if kept, err = b.keepProtection(&s.Spec, &old.Spec); err != nil {
+			kept, err = keepInRollback(&s.Spec, &old.Spec)
+		} else {
+			kept, err = b.keepProtection(&s.Spec, &old.Spec)
+		}
+		if err != nil {
 			return nil, err
 		}
 		s.RegistryAuth = cmp.Or(auth, authFrom(old, opts))
 		if err := b.checkService(v, s, old); err != nil {
 			return nil, err
 		}
-		dataWarnings, err := checkDataStays(v, s, old, rollback)
-		if err != nil {
+		if err := checkDataStays(v, s, old, rollback); err != nil {
 			return nil, err
 		}
-		changeWarnings = slices.Concat(kept, dataWarnings, b.updateWarnings(v, s, old, rollback))
+		changeWarnings = slices.Concat(kept, b.updateWarnings(v, s, old))
 		stackWarnings := b.followStack(v, s, old)
 		changeWarnings = append(changeWarnings, stackWarnings...)
 		s.KeepPorts(old, revisionsOf(v, old))
@@ -94,7 +96,7 @@ func (b *Backend) UpdateService(
 }
 
 // updateWarnings returns what the user should know about a valid change of a service from old to s.
-func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback bool) []string {
+func (b *Backend) updateWarnings(v state.View, s, old *state.Service) []string {
 	return slices.Concat(
 		volumeWarnings(v, s, old),
 		siteWarnings(v, s, old),
@@ -102,7 +104,6 @@ func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback b
 		optionWarnings(v, s),
 		confinementWarnings(s),
 		confinedEgressWarning(s),
-		lostEgressWarning(s, old, rollback),
 		b.deployerWarnings(v, s),
 	)
 }
