@@ -99,7 +99,7 @@ type load struct {
 	problems     []error
 	problemPaths [][]string // the places of problems
 	// lookedUp has the variables that the files have asked for, by name.
-	lookedUp map[string]Variable
+	lookedUp map[string]lookup
 	// placeNotes are the notes on places in the files.
 	placeNotes []note
 	// unmet are those of them that may make a task fail.

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"regexp"
@@ -10,31 +11,44 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Variable is a variable that the files use without a default.
+// Variable is a variable that the files use, other than as ${NAME:-}, which says that it may be missing.
 type Variable struct {
 	Name string
 	// At is the file and line of its first use, as the prefix of a message.
 	At string
-	// IsSet is also true if the value is empty. HasValue is not.
+	// IsSet is also true if the value is empty. HasValue is true only if the files would say something else without it.
 	IsSet, HasValue bool
+	// HasDefault is set if each use has a default.
+	HasDefault bool
 	// Services are the keys of the services that use it. IsShared is set if something else does: a volume, say, or a
 	// service that another one extends.
 	Services []string
 	IsShared bool
 }
 
+// lookup is what a variable was when the files asked for it.
+type lookup struct {
+	value string
+	isSet bool
+}
+
 // noteLookup remembers what a variable was. Included files have their own variables, and one value is enough.
 func (l *load) noteLookup(name, value string, isSet bool) {
 	if l.lookedUp == nil {
-		l.lookedUp = map[string]Variable{}
+		l.lookedUp = map[string]lookup{}
 	}
 
-	v := l.lookedUp[name]
-	l.lookedUp[name] = Variable{Name: name, IsSet: v.IsSet || isSet, HasValue: v.HasValue || value != ""}
+	earlier := l.lookedUp[name]
+	l.lookedUp[name] = lookup{value: cmp.Or(earlier.value, value), isSet: earlier.isSet || isSet}
 }
 
-// plainUse matches $NAME and ${NAME}. It also matches $$, so that an escaped dollar sign begins no variable.
-var plainUse = regexp.MustCompile(`\$\$|\$\{([A-Za-z_]\w*)\}|\$([A-Za-z_]\w*)`)
+// Both patterns also match $$, so that an escaped dollar sign begins no variable.
+var (
+	// plainUse matches $NAME and ${NAME}.
+	plainUse = regexp.MustCompile(`\$\$|\$\{([A-Za-z_]\w*)\}|\$([A-Za-z_]\w*)`)
+	// defaultUse matches ${NAME:-DEFAULT} and ${NAME-DEFAULT}, up to the brace or to a variable in the default.
+	defaultUse = regexp.MustCompile(`\$\$|\$\{([A-Za-z_]\w*):?-([^$}]*)(\}?)`)
+)
 
 // variableFinder collects the variables of the files.
 type variableFinder struct {
@@ -44,7 +58,7 @@ type variableFinder struct {
 	extended map[string]bool
 }
 
-// findVariables returns the variables that the files use without a default, sorted by name.
+// findVariables returns the variables of the files, sorted by name.
 func (l *load) findVariables() (all []Variable) {
 	f := &variableFinder{load: l, found: map[string]Variable{}, extended: map[string]bool{}}
 	for _, file := range l.sources.files {
@@ -103,21 +117,33 @@ func (f *variableFinder) inNode(file, service string, n *yaml.Node, seen map[*ya
 	seen[n] = true
 
 	for _, m := range plainUse.FindAllStringSubmatch(n.Value, -1) {
-		f.add(m[1]+m[2], service, placeIn(file, n))
+		f.add(m[1]+m[2], service, placeIn(file, n), nil)
+	}
+	for _, m := range defaultUse.FindAllStringSubmatch(n.Value, -1) {
+		if mayBeMissing := m[2]+m[3] == "}"; !mayBeMissing {
+			f.add(m[1], service, placeIn(file, n), &m[2])
+		}
 	}
 	for _, c := range n.Content {
 		f.inNode(file, service, c, seen)
 	}
 }
 
-func (f *variableFinder) add(name, service, at string) {
+// add records one use of a variable. fallback is its default there, or nil.
+func (f *variableFinder) add(name, service, at string, fallback *string) {
+	got, isUsed := f.lookedUp[name]
+	if !isUsed {
+		return
+	}
+
 	v, isKnown := f.found[name]
 	if !isKnown {
-		if v, isKnown = f.lookedUp[name]; !isKnown {
-			return
-		}
-		v.At = at
+		v = Variable{Name: name, At: at, IsSet: got.isSet, HasDefault: true}
 	}
+
+	isDefault := fallback != nil && got.value == *fallback
+	v.HasValue = v.HasValue || (got.value != "" && !isDefault)
+	v.HasDefault = v.HasDefault && fallback != nil
 
 	if service == "" {
 		v.IsShared = true

@@ -30,8 +30,7 @@ func (o *Options) checkVariables(stack *compose.Stack) error {
 		case !isUsed: // its services stay as they are
 		case hasValue && !v.IsSet:
 			o.lostVariables = append(o.lostVariables, v.Name)
-			problems = append(problems, fmt.Errorf("%svariable %s is not set, but had a value at the last deploy: set "+
-				"it, in .env or the environment, or write ${%[2]s:-} if it is meant to be empty", v.At, v.Name))
+			problems = append(problems, lostVariable(v))
 		default:
 			hasValue = v.HasValue
 		}
@@ -40,4 +39,13 @@ func (o *Options) checkVariables(stack *compose.Stack) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+func lostVariable(v compose.Variable) error {
+	otherwise := "or write ${" + v.Name + ":-} if it is meant to be empty"
+	if v.HasDefault {
+		otherwise = "to its default if that is what you mean"
+	}
+	return fmt.Errorf("%svariable %s is not set, but had a value at the last deploy: set it, in .env or the "+
+		"environment, %s", v.At, v.Name, otherwise)
 }

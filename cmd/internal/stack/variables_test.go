@@ -31,7 +31,10 @@ func TestLostVariable(t *testing.T) {
 		"an inactive profile": {files: other + ", profiles: [debug]}}"},
 		"it was empty":        {files: other + "}}", first: "V="},
 		"it was never set":    {files: other + "}}", first: "W=w"},
-		"a default":           {files: "services: {a: {image: a, user: '${V:-}', command: echo $$V}}"},
+		"an empty default":    {files: "services: {a: {image: a, user: '${V:-}', command: 'echo $$V $${V:-x}'}}"},
+		"a default":           {files: "services: {a: {image: a, user: '${V:-changeme}'}}", isRefused: true},
+		"a nested default":    {files: "services: {a: {image: a, user: '${U-${V:-${W:-w}}}'}}", isRefused: true},
+		"it was the default":  {files: "services: {a: {image: a, user: '${V:-v}'}}"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			deploy := func(o *Options, env ...string) error {
@@ -56,7 +59,7 @@ func TestLostVariable(t *testing.T) {
 				second.chosen = map[string]bool{c.only: true}
 			}
 			err := deploy(&second)
-			if (err != nil) != c.isRefused || (c.isRefused && !strings.Contains(fmt.Sprint(err), "${V:-}")) {
+			if (err != nil) != c.isRefused || (c.isRefused && !strings.Contains(fmt.Sprint(err), "variable V is not set")) {
 				t.Errorf("got %v, want a refusal: %t", err, c.isRefused)
 			}
 		})
