@@ -3,14 +3,12 @@ package command
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -40,24 +38,6 @@ func (p *Program) Confirm(question string) (bool, error) {
 		return false, errors.New("cannot ask for confirmation without input: use --force to continue without asking")
 	}
 	return false, nil
-}
-
-// Choose asks until the user types one of the answers, which are in lower case, and returns it. There is no default.
-func (p *Program) Choose(question string, answers ...string) (string, error) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	fmt.Fprintln(p.Err, question)
-	for in := bufio.NewReader(p.In); ; {
-		fmt.Fprintf(p.Err, "Type %s: ", strings.Join(answers, " or "))
-		line, err := readLine(ctx, in)
-		if answer := strings.ToLower(strings.TrimSpace(line)); slices.Contains(answers, answer) {
-			return answer, nil
-		}
-		if err != nil {
-			fmt.Fprintln(p.Err)
-			return "", cmp.Or(ctx.Err(), errors.New("the question was not answered"))
-		}
-	}
 }
 
 // MaxTypedKey is how many bytes of a key or passphrase count. Existing backups use keys that were cut to this length,

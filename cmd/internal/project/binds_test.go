@@ -41,7 +41,7 @@ func TestLaptopPathHasOneRemedy(t *testing.T) {
 		_, err := compose.Load(t.Context(), compose.Source{
 			Files: []string{file}, Stack: "s", Rules: specs.Rules{},
 			Machine: compose.Machine{System: "darwin", Remote: true},
-			Adapt:   func(p *compose.Project) { report, _ = Adapt(p, swarmWithPaths(p, ""), nil) },
+			Adapt:   func(p *compose.Project) { report, _ = Adapt(p, swarmWithPaths(p, "")) },
 		})
 		advised := strings.Contains(strings.Join(report.Warnings, "\n"), "create it on a node")
 		if advised != wantAdvice || (err == nil) != wantAdvice {
@@ -82,7 +82,7 @@ func TestPlanNamesRestrictions(t *testing.T) {
 				if c.deployed {
 					s.Deployed["s_a"] = swarm.ServiceSpec{}
 				}
-				report, refused = Adapt(p, s, nil)
+				report, refused = Adapt(p, s)
 			}
 			from := compose.Source{Files: []string{file}, Stack: "s", Rules: specs.Rules{}, Adapt: adapt}
 			if _, err := compose.Load(t.Context(), from); err != nil || refused != nil {

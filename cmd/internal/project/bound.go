@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -35,11 +36,10 @@ func (a *adapter) followEdits(p *place) {
 	}
 	for _, b := range p.binds {
 		target, c := path.Clean(b.Target), a.container(b)
-		deployed := command.ValueOf(a.swarm.Deployed[a.Service(b.Service).Spec.Name].TaskTemplate.ContainerSpec)
-		before := boundFiles(deployed.Labels)[target]
+		before := a.deployedDigest(b)
 		digests := boundFiles(c.Labels)
 		switch {
-		case digest != "" && (before != "" || a.adopts(p.Path, "restarts its services when you deploy an edit")):
+		case digest != "" && (before != "" || a.swarm.TodaysDefaults || a.isEditedSinceUpdate(p, b)):
 			digests[target] = digest
 		case before != "":
 			digests[target] = before
@@ -58,6 +58,19 @@ func (a *adapter) followEdits(p *place) {
 		}
 		c.Labels[checkout.LabelBoundFiles] = strings.Join(pairs, ",")
 	}
+}
+
+// deployedDigest returns the digest that the deployed service has for a mount, or "".
+func (a *adapter) deployedDigest(b compose.Bind) string {
+	deployed := command.ValueOf(a.swarm.Deployed[a.Service(b.Service).Spec.Name].TaskTemplate.ContainerSpec)
+	return boundFiles(deployed.Labels)[path.Clean(b.Target)]
+}
+
+// isEditedSinceUpdate reports whether a place has a file that is newer than a mount's service. The first digest
+// replaces the tasks, so a stack with older defaults gets it only then.
+func (a *adapter) isEditedSinceUpdate(p *place, b compose.Bind) bool {
+	updated := a.swarm.updated[a.Service(b.Service).Spec.Name]
+	return slices.ContainsFunc(a.ownFiles(p), func(f ownFile) bool { return f.edited.After(updated) })
 }
 
 // boundFiles returns the digests in checkout.LabelBoundFiles, by target.

@@ -1,6 +1,8 @@
 package project
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,10 +22,7 @@ import (
 )
 
 // A path that stays a bind mount does not get the files of a laptop or of CI. So a deploy from there compares its files
-// with those that a running task sees, and is refused if it has an edit.
-
-// maxCompared is how many files of a path are compared, the newest first.
-const maxCompared = 500
+// with those that a running task sees, and is refused if it has an edit, or cannot tell.
 
 var (
 	// certificate matches the files that programs on a node renew, while a checkout may have old ones.
@@ -43,26 +42,18 @@ type TaskFiles interface {
 type ownFile struct {
 	path string
 	info fs.FileInfo
+	// edited is when it got its content.
+	edited time.Time
 }
 
-func (f ownFile) modified() time.Time {
-	if f.info == nil {
-		return time.Time{}
-	}
-	return f.info.ModTime()
-}
-
-// refuseUnused refuses the edits to a place that stays the path source of the nodes. It warns if it cannot tell.
+// refuseUnused refuses the edits to a place that stays the path source of the nodes.
 func (a *adapter) refuseUnused(p *place, source string) {
 	files := a.ownFiles(p)
 	if len(files) == 0 {
 		return
 	}
-
-	edited, isComplete := a.findEdits(p, files)
-	count := len(edited)
 	if isDir(p.Source) {
-		edited = slices.DeleteFunc(edited, certificate.MatchString)
+		dateCertificates(files)
 	}
 
 	useYours := "update " + source + " on the node and deploy there"
@@ -71,18 +62,60 @@ func (a *adapter) refuseUnused(p *place, source string) {
 	}
 	ways := fmt.Sprintf("to use your files, %s; to keep the node's, write %s", useYours,
 		line(p.Bind, compose.MountNode))
+
+	edited, err := a.findEdits(p, files)
 	switch {
 	case len(edited) > 0:
 		a.refuse(p, p.Path, "your edit of %s cannot arrive, because the service mounts %s of its node: %s",
 			List(inProject(p.Path, edited)), source, ways)
-	case !isComplete, count > 0:
-		text := fmt.Sprintf("your files in %s are not used, and may differ from %s on the node: %s", p.Path, source,
-			ways)
-		a.Files = append(a.Files, FileChanges{Path: p.Path, Warnings: []string{text}})
+	case err != nil && !a.isAsDeployed(p, files):
+		a.refuse(p, p.Path, "the service mounts %s of its node, which cannot be compared with your %s (%v): %s",
+			source, p.Path, err, ways)
 	}
 }
 
-// ownFiles returns the files of a place that belong to the project and are no data, the newest first.
+// isAsDeployed reports whether a place is known to have no edit, without asking a task.
+func (a *adapter) isAsDeployed(p *place, files []ownFile) bool {
+	digest := a.digestOf(p)
+	if digest == "" {
+		return !slices.ContainsFunc(files, func(f ownFile) bool { return f.info != nil })
+	}
+	return slices.ContainsFunc(p.binds, func(b compose.Bind) bool { return a.deployedDigest(b) == digest })
+}
+
+// dateCertificates gives certificates and their keys the date of the newest certificate in their directory. In a fresh
+// clone they would otherwise be newer than those that the node has renewed.
+func dateCertificates(files []ownFile) {
+	issued := map[string]time.Time{}
+	for _, f := range files {
+		if dir, at := filepath.Dir(f.path), issueDate(f.path); at.After(issued[dir]) {
+			issued[dir] = at
+		}
+	}
+
+	for i, f := range files {
+		if at := issued[filepath.Dir(f.path)]; !at.IsZero() && certificate.MatchString(f.path) {
+			files[i].edited = at
+		}
+	}
+}
+
+// issueDate returns when the first certificate in a file became valid. It is zero if there is none.
+func issueDate(file string) time.Time {
+	if !certificate.MatchString(file) {
+		return time.Time{}
+	}
+
+	content, _ := os.ReadFile(file) // the comparison reports it
+	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
+			return c.NotBefore
+		}
+	}
+	return time.Time{}
+}
+
+// ownFiles returns the files of a place that belong to the project and are no data.
 func (a *adapter) ownFiles(p *place) (files []ownFile) {
 	o := a.originsOf(p.Source)
 	var paths []string
@@ -107,20 +140,19 @@ func (a *adapter) ownFiles(p *place) (files []ownFile) {
 
 		info, err := os.Lstat(file)
 		if err == nil && info.Mode().IsRegular() {
-			files = append(files, ownFile{file, info})
+			files = append(files, ownFile{path: file, info: info, edited: info.ModTime()})
 		} else if errors.Is(err, fs.ErrNotExist) && !o.tracks(file) {
 			files = append(files, ownFile{path: file})
 		}
 	}
-	slices.SortStableFunc(files, func(x, y ownFile) int { return y.modified().Compare(x.modified()) })
 	return files
 }
 
-// findEdits returns the names in a place of the files that are edits, and whether all could be compared.
-func (a *adapter) findEdits(p *place, files []ownFile) (edited []string, isComplete bool) {
+// findEdits returns the names in a place of the files that are edits. Its error says why there may be more.
+func (a *adapter) findEdits(p *place, files []ownFile) (edited []string, _ error) {
 	task, b := a.openBound(p)
 	if task == nil {
-		return nil, false
+		return nil, errors.New("no running task shows it")
 	}
 	defer task.Close()
 
@@ -128,10 +160,10 @@ func (a *adapter) findEdits(p *place, files []ownFile) (edited []string, isCompl
 	isOuter := func(target string) bool { return isInside(target, b.Target) }
 	inner := slices.DeleteFunc(mountTargets(a.container(b)), isOuter)
 
-	names := make([]string, min(len(files), maxCompared))
+	names := make([]string, len(files))
 	var all errgroup.Group
 	all.SetLimit(askedAtOnce)
-	for i, f := range files[:len(names)] {
+	for i, f := range files {
 		name, _ := filepath.Rel(p.Source, f.path) // it is inside
 		name = filepath.ToSlash(name)
 		at := path.Join(b.Target, name)
@@ -147,11 +179,11 @@ func (a *adapter) findEdits(p *place, files []ownFile) (edited []string, isCompl
 			return err
 		})
 	}
-	isComplete = all.Wait() == nil && len(files) <= maxCompared
+	err := all.Wait()
 
 	edited = slices.DeleteFunc(names, func(name string) bool { return name == "" })
 	slices.Sort(edited)
-	return edited, isComplete
+	return edited, err
 }
 
 // openBound returns a running task that binds a place, with its mount, or nil.
@@ -183,7 +215,7 @@ func (f ownFile) isEdit(task TaskFiles, at string) (bool, error) {
 		return false, err
 	case f.info == nil:
 		return true, nil
-	case theirs.Modified > f.info.ModTime().Unix()+1: // an archive may round the time up
+	case theirs.Modified > f.edited.Unix()+1: // an archive may round the time up
 		return false, nil
 	}
 

@@ -65,7 +65,7 @@ func TestNoteOfCapabilities(t *testing.T) {
 				if !c.noRange {
 					n.RangeAccount = 1000
 				}
-				report, refused = Adapt(p, s, nil)
+				report, refused = Adapt(p, s)
 			}
 			from := compose.Source{Files: []string{file}, Stack: "s", Rules: specs.Rules{}, Adapt: adapt}
 			if _, err := compose.Load(t.Context(), from); err != nil || refused != nil {

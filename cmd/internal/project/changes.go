@@ -33,7 +33,7 @@ type FileChanges struct {
 	Unknown bool
 	// Refusal stops a deploy of the services that mount the path, because a change cannot arrive.
 	Refusal error
-	// Warnings name what a rollback cannot restore, and what a deploy cannot tell from data.
+	// Warnings name what a rollback cannot restore.
 	Warnings []string
 }
 

@@ -17,11 +17,7 @@ import (
 // command has deployed the file, and the data is in the volume. But the service may have written to the directory
 // since.
 
-// Chooser asks the user a question, and returns one of the answers.
-type Chooser func(question string, answers ...string) (string, error)
-
-// byContest decides between the volume with this name and the nodes' directory for a contested path, and returns the
-// value of x-mount. If both may have data, it asks the user, or fails if nobody can be asked.
+// byContest returns the kind of a contested path, whose volume has this name. It fails if both may have data.
 func (a *adapter) byContest(p *place, volume string) (kind string, _ error) {
 	if slices.ContainsFunc(p.binds, a.replacedBefore) {
 		p.chosen = true
@@ -43,21 +39,8 @@ func (a *adapter) byContest(p *place, volume string) (kind string, _ error) {
 			"its place", volume, directory.Source)
 		return compose.MountVolume, nil
 	}
-	both := fmt.Sprintf("it has the volume %s, but a deployed service mounts %s", volume, where)
-	if a.choose == nil {
-		return "", fmt.Errorf("%s. For the volume, write %s; for the directory, write %s", both,
-			line(p.Bind, compose.MountVolume), line(directory, compose.MountNode))
-	}
-	question := fmt.Sprintf("%s: %s.\nWhich one has your data? The other one stays as it is.", p.Path, both)
-	answer, err := a.choose(question, "volume", "directory")
-	if err != nil {
-		return "", err
-	}
-	if answer == "volume" {
-		return compose.MountVolume, nil
-	}
-	p.chosen = true
-	return compose.MountNode, nil
+	return "", fmt.Errorf("it has the volume %s, but a deployed service mounts %s. For the volume, write %s; for the "+
+		"directory, write %s", volume, where, line(p.Bind, compose.MountVolume), line(directory, compose.MountNode))
 }
 
 // replacedBefore reports whether the deployed service has a bind mount that the user chose over a volume.

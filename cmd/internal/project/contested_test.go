@@ -1,7 +1,6 @@
 package project
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -19,21 +18,11 @@ func boundByDocker(t *testing.T) *compose.Stack {
 	return stack
 }
 
-func answering(answer string) Chooser {
-	return func(string, ...string) (string, error) {
-		if answer == "" {
-			return "", errors.New("no answer")
-		}
-		return answer, nil
-	}
-}
-
 func TestContestedPath(t *testing.T) {
 	const volume, directory = "a: s_data@/d;", "a: " + laptopPath + "@/d;"
 	for name, c := range map[string]struct {
-		now   deploy
-		want  []string
-		label string
+		now  deploy
+		want []string
 	}{
 		"no directory": {want: []string{"gets its volume s_data back", volume}},
 		"an empty directory": {now: deploy{has: laptopPath + "/"},
@@ -41,12 +30,6 @@ func TestContestedPath(t *testing.T) {
 		"a directory with files": {now: deploy{has: laptopPath}, want: []string{"error:", "has files on node node1",
 			"source: ./data, target: /d, x-mount: volume", "source: " + laptopPath + ", target: /d, x-mount: node"}},
 		"a node is down": {now: deploy{down: true}, want: []string{"error:", "may have files on node node2"}},
-		"the user takes the volume": {now: deploy{has: laptopPath, choose: answering("volume")},
-			want: []string{volume}},
-		"the user takes the directory": {now: deploy{has: laptopPath, choose: answering("directory")},
-			want: []string{directory}, label: "/d"},
-		"the user does not answer": {now: deploy{has: laptopPath, choose: answering("")},
-			want: []string{"error:", "no answer"}},
 		"x-mount: volume": {now: deploy{has: laptopPath, services: a(long("./data", "volume"))},
 			want: []string{volume}},
 		"x-mount: node": {now: deploy{has: laptopPath, services: a(long(laptopPath, "node"))},
@@ -66,15 +49,9 @@ func TestContestedPath(t *testing.T) {
 			if c.want[0] == "error:" {
 				return
 			}
-			c.now.choose = nil
-			again, text := c.now.run(t, stack)
+			_, text := c.now.run(t, stack)
 			if !strings.Contains(text, c.want[len(c.want)-1]) {
 				t.Errorf("the next deploy has:\n%s", text)
-			}
-			for _, s := range []*compose.Stack{stack, again} {
-				if label := s.Services[0].Spec.Labels[state.LabelReplaceVolume]; label != c.label {
-					t.Errorf("the label is %q, want %q", label, c.label)
-				}
 			}
 		})
 	}

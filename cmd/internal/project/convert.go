@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -35,10 +34,7 @@ type Report struct {
 	Sent  []Sent
 	// Uploads have to be sent before the stack's secrets are created.
 	Uploads []Upload
-	// Lacks says what today's defaults would change, for a stack without them. Held says what they leave as it is, and
-	// why, because the change would hide or strand data. Each text begins with a path.
-	Lacks, Held []string
-	// Adopts has those changes for a stack that has today's defaults, or is getting them.
+	// Adopts says what today's defaults change about paths that 0.4 has stored. Each text begins with a path.
 	Adopts []string
 	// NewDevices has the services that get devices by defaults.Devices, or would if their stack had that default.
 	NewDevices []string
@@ -50,8 +46,7 @@ type Report struct {
 type adapter struct {
 	*compose.Project
 	Report
-	swarm  *Swarm
-	choose Chooser
+	swarm *Swarm
 	// volumes is Swarm.Volumes, with those that deployed services are about to create.
 	volumes map[string]string
 	// seeded is Swarm.Seeded, extended in the same way.
@@ -67,9 +62,8 @@ type adapter struct {
 }
 
 // Adapt replaces the bind mounts of a project's own paths. Its error lists everything that the swarm could not run.
-// choose is nil if nobody can be asked.
-func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
-	a := &adapter{Project: p, swarm: s, choose: choose, volumes: map[string]string{}, seeded: map[string]string{}}
+func Adapt(p *compose.Project, s *Swarm) (Report, error) {
+	a := &adapter{Project: p, swarm: s, volumes: map[string]string{}, seeded: map[string]string{}}
 	a.repositories = map[string]*repository{}
 	maps.Copy(a.volumes, s.Volumes)
 	maps.Copy(a.seeded, s.Seeded)
@@ -89,7 +83,7 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 		a.omit(b)
 	}
 	for _, p := range a.places {
-		p.err = cmp.Or(p.err, a.checkDeployed(p))
+		p.err = cmp.Or(p.err, a.checkAbandoned(p))
 		if p.err == nil {
 			p.err = a.convert(p)
 		}
@@ -107,7 +101,6 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 		}
 	}
 	a.recordBinds()
-	a.noteUnused()
 	for _, n := range s.Nodes {
 		for volume, changed := range n.ChangedFiles {
 			if len(changed) > 0 {
@@ -125,19 +118,10 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 	return a.Report, errors.Join(a.errs...)
 }
 
-func (a *adapter) note(b compose.Bind, format string, args ...any) {
-	a.Notes = append(a.Notes, fmt.Sprintf("%sservice %s: ", b.At, b.Service)+fmt.Sprintf(format, args...))
-}
-
 // explain adds a line to a dry run. It is for what needs no action.
 func (a *adapter) explain(do, path, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	a.Conversions = append(a.Conversions, Conversion{Do: do, Path: path, Text: text, Known: true})
-}
-
-func (a *adapter) warn(p *place, format string, args ...any) {
-	where := fmt.Sprintf("%sservice %s: %s: ", p.At, p.Service, p.Path)
-	a.Warnings = append(a.Warnings, where+fmt.Sprintf(format, args...))
 }
 
 func (a *adapter) container(b compose.Bind) *swarm.ContainerSpec {
@@ -160,96 +144,9 @@ func (a *adapter) omit(b compose.Bind) {
 			mounts[i].VolumeOptions = &mount.VolumeOptions{}
 		}
 	}
-	a.warnOfHidden(b)
+	a.refuseHidden(b)
 	text := fmt.Sprintf("service %s has its image's files at %s, and loses what it writes there", b.Service, b.Target)
 	a.Conversions = append(a.Conversions, Conversion{Do: "omit", Path: b.Path, Text: text, Known: true})
-}
-
-// warnOfHidden warns if a mount that is dropped has a volume to which tasks have written.
-func (a *adapter) warnOfHidden(b compose.Bind) {
-	m := a.swarm.deployedMount(a.Service(b.Service), b.Target)
-	if state.ProjectPath(m) == "" || a.isPristine(m.Source) {
-		return
-	}
-	a.warn(&place{Bind: b}, "the service no longer sees what tasks have written to %s. That stays in volume %s, and "+
-		"comes back with the mount", b.Target, m.Source)
-}
-
-// noteUnused warns of the stack's volumes whose paths are no longer mounted, if this deploy creates a volume for
-// another path. The user may have renamed the path.
-func (a *adapter) noteUnused() {
-	i := slices.IndexFunc(a.places, func(p *place) bool {
-		_, exists := a.volumes[a.volumeName(p.root)]
-		return p.root != "" && p.err == nil && !exists
-	})
-	if i < 0 {
-		return
-	}
-	for _, name := range slices.Sorted(maps.Keys(a.volumes)) {
-		stands := a.volumes[name]
-		if stands == "" || name != a.volumeName(stands) {
-			continue
-		}
-		isMounted := slices.ContainsFunc(a.places, func(p *place) bool { return p.root == stands })
-		if !isMounted && !a.isPristine(name) {
-			a.Warnings = append(a.Warnings, fmt.Sprintf("%s%s gets a new%s volume, and no service mounts %s, "+
-				"which has the files of %s. If you have renamed the path, %s", a.places[i].At, a.places[i].Path,
-				map[string]string{compose.MountVolume: ", empty"}[a.places[i].kind], name, stands,
-				a.renameRemedy(a.places[i], name)))
-		}
-	}
-}
-
-// checkDeployed refuses to take a project's volume away from a service, unless the user has chosen what replaces it.
-func (a *adapter) checkDeployed(p *place) error {
-	remedy := "write " + line(p.Bind, cmp.Or(p.kind, compose.MountNode))
-	if p.isVolume() {
-		if _, exists := a.volumes[a.volumeName(p.root)]; exists {
-			return nil
-		}
-	}
-	if p.kind == compose.MountVolume {
-		remedy = "run `meshswarm volume create " + a.volumeName(p.root) + "`"
-	} else if p.As != "" || p.chosen {
-		return nil
-	}
-	for _, b := range p.binds {
-		if m := a.swarm.deployedMount(a.Service(b.Service), b.Target); state.ProjectPath(m) != "" &&
-			!a.isPristine(m.Source) {
-			keep := "write that path again"
-			if p.isVolume() && p.root == p.Path && m.VolumeOptions.Subpath == "" {
-				keep = a.renameRemedy(p, m.Source)
-			}
-			if strings.HasSuffix(keep, remedy) {
-				remedy = "only write that"
-			}
-			return fmt.Errorf("service %s has its data at %s in volume %s, from %s: %s; to start without the data, %s",
-				b.Service, b.Target, m.Source, mountedPath(m), keep, remedy)
-		}
-	}
-	return nil
-}
-
-// renameRemedy says how the data in a volume gets into the new volume of a place.
-func (a *adapter) renameRemedy(p *place, volume string) string {
-	if isFile(p.Source) || a.seeded[volume] == state.SeededFile {
-		return "write the old path again"
-	}
-	remedy := fmt.Sprintf("to take the data along, run `meshswarm stack stop %s` and `meshswarm volume export %s | "+
-		"meshswarm volume import %s` before you deploy", a.Name, volume, a.volumeName(p.root))
-	if a.seeded[volume] != "" && p.kind == compose.MountCopy && p.As == "" {
-		remedy += ", and also write " + line(p.Bind, compose.MountCopy)
-	}
-	return remedy
-}
-
-// mountedPath returns the project path that a mount of a project's volume stands for.
-func mountedPath(m mount.Mount) string {
-	root, subpath := state.ProjectPath(m), m.VolumeOptions.Subpath
-	if subpath == "" || isFileVolume(m) {
-		return root
-	}
-	return root + "/" + subpath
 }
 
 // convert changes the specs of the services that mount a place, according to its kind.
@@ -325,24 +222,8 @@ func (a *adapter) keep(p *place) {
 		return
 	}
 	if !a.Machine.Remote {
-		text := "it stays a bind mount, because this command runs on a node"
-		if namesFile(p) || !p.writes {
-			as, gain := compose.MountSend, "an edit updates the service"
-			if p.writes {
-				as = compose.MountCopy
-			}
-			if a.swarm.TodaysDefaults {
-				gain = "tasks can run on any node"
-			}
-			text += "; to send it to the swarm, so that " + gain + ", write " + line(p.Bind, as)
-		}
-		a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: text, Known: true})
-		return
-	}
-	if p.silent != nil {
-		a.warn(p, "node %s does not answer, and may have that path, so it stays the path %s of the nodes; on another "+
-			"node the service starts with an empty directory. To keep it in the swarm instead, write %s",
-			p.silent.name(), source, line(p.Bind, a.likely(p)))
+		a.explain("bind", p.Path, "it stays a bind mount, because this command runs on a node; to let tasks run on "+
+			"any node, write %s", line(p.Bind, a.likely(p)))
 		return
 	}
 	why := "a deployed service mounts it"
@@ -390,22 +271,12 @@ func (a *adapter) mountVolume(p *place) {
 		text = "its files are in " + sub + " of volume " + name
 	}
 	a.Conversions = append(a.Conversions, Conversion{Do: "mount", Path: p.Path, Text: text, Known: p.known})
-	if p.withheld != nil {
+
+	switch {
+	case p.withheld != nil:
 		a.reportWithheld(p, p.Path, p.withheld)
-		return
-	}
-	if p.missed != "" {
-		a.Files = append(a.Files, FileChanges{Path: p.Path, Warnings: []string{p.missed}})
-		return
-	}
-	if p.root != p.Path || !a.Machine.Remote || !isDirWithFiles(p.Source) {
-		return
-	}
-	if _, exists := a.volumes[name]; exists {
-		a.explain("skip", p.Path, "your files are not sent: the service has those of volume %s, and `meshswarm cp` "+
-			"adds to them; to get your edits there, write %s", name, line(p.Bind, compose.MountCopy))
-	} else {
-		a.note(p.Bind, "the files in %s are not sent; to start with them, run `tar -C %[1]s -c . | meshswarm volume "+
-			"import %s` before this deploy, or after removing the stack and that volume", p.Path, name)
+	case p.root == p.Path && a.Machine.Remote && isDirWithFiles(p.Source):
+		a.explain("skip", p.Path, "your files are not sent to volume %s: `meshswarm cp` adds to it; to get your edits "+
+			"there, write %s", name, line(p.Bind, compose.MountCopy))
 	}
 }

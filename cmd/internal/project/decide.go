@@ -27,19 +27,15 @@ type place struct {
 	// kind is a value of x-mount, or "" while it is undecided. known is set if the path is already deployed that way.
 	kind  string
 	known bool
-	// chosen is set if the user has given up the path's volume without x-mount: for the nodes' directory, or by :ro.
+	// chosen is set if the user has given up the path's volume without x-mount: in an earlier deploy, or by :ro.
 	chosen bool
 	// missing is set if neither this machine nor a node has the path, so that an empty directory is sent.
 	missing bool
-	// silent is a node that does not answer. It is set if the path stays a bind mount because that node may have it.
-	silent *Node
 	// root is the path that the volume stands for: this one, or one above it.
 	root string
 	// former replaces the source and options of a path of the node: it was deployed from another checkout.
 	former *mount.Mount
-	// missed is a warning of files that its plain volume does not receive.
-	missed string
-	// withheld is set if that volume does not receive some files because git does not track them.
+	// withheld is set if its plain volume does not receive some files because git does not track them.
 	withheld *origins
 	// err is why it cannot be deployed.
 	err error
@@ -245,23 +241,21 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 		return "", fmt.Errorf("the stack has files in %s on a node, which may be this path of another checkout: "+
 			"write that path, or else %s", source, line(p.Bind, a.likely(p)))
 	}
-	return a.bySilentNode(p)
+	return "", a.checkSilent(p)
 }
 
-// bySilentNode returns the kind of a new path that no answering node has, if a node that does not answer may have it.
-// Otherwise it returns "".
-func (a *adapter) bySilentNode(p *place) (kind string, _ error) {
+// checkSilent refuses a new path at which a node that does not answer may have data.
+func (a *adapter) checkSilent(p *place) error {
 	n := a.silentNode(p.binds...)
 	switch {
-	case n == nil, cmp.Or(a.Machine.System, "linux") != "linux", a.hasArchive(a.emptySecretName(p.Path)):
-		return "", nil
+	case n == nil, cmp.Or(a.Machine.System, "linux") != "linux":
+		return nil
 	case a.swarm.ForDeployer, a.checkoutWins(p): // a deployer could not mount the node's path
-		return "", nil
-	case isMissing(p.Source): // any node can create it
-		p.silent = n
-		return compose.MountNode, nil
+		return nil
+	case isMissing(p.Source) && (namesFile(p) || !a.isWritten(p)):
+		return nil // an empty directory stands in for it, but only until a machine has it
 	}
-	return "", fmt.Errorf("node %s does not answer, and may have that path: deploy when it is back or removed, or "+
+	return fmt.Errorf("node %s does not answer, and may have that path: deploy when it is back or removed, or "+
 		"write %s", n.name(), line(p.Bind, a.likely(p)))
 }
 
@@ -278,12 +272,11 @@ func (a *adapter) byVolume(p *place, root string) (kind string, _ error) {
 	switch {
 	case mounted, labelled && root == p.Path:
 	// A volume without the label was imported for this path, or is a former named volume.
-	case !labelled && (onNode || !a.Machine.Remote):
-		if !onNode {
-			a.note(p.Bind, "%s is a directory of the node; for the files of volume %s, write %s", p.Path, name,
-				line(p.Bind, compose.MountVolume))
-		}
+	case !labelled && onNode:
 		return "", nil
+	case !labelled && !a.Machine.Remote:
+		return "", fmt.Errorf("it would be an empty directory of the node, although there is a volume %s: write %s, "+
+			"or node", name, line(p.Bind, compose.MountVolume))
 	case !p.writes && isDirWithFiles(p.Source):
 		return "", fmt.Errorf("it has files here, and may be in volume %s, too: write %s, or volume", name,
 			line(p.Bind, compose.MountSend))

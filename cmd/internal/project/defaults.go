@@ -1,35 +1,22 @@
 package project
 
 import (
-	"fmt"
 	"path"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 )
 
-// With today's defaults (Swarm.TodaysDefaults), a path gets the form that a first deploy would give it, unless that
-// would hide data. Without them it keeps its form, and Report.Lacks says what would change. Two stored forms cannot be
-// kept, so they stop a deploy without those defaults: a plain archive, and dropped code (dropped_code.go).
+// Two forms that 0.4 has stored cannot be kept: a plain archive, and dropped code (dropped_code.go). Today's forms may
+// put all replicas on one node, so a deploy stops unless its stack has today's defaults (Swarm.TodaysDefaults).
 
-// adopts reports whether a change is made that today's defaults bring, and records it in Adopts or Lacks.
+// adopts reports whether a change is made that today's defaults bring, and then records it in Adopts.
 func (a *adapter) adopts(path, change string) bool {
-	list := &a.Lacks
-	if a.swarm.TodaysDefaults {
-		list = &a.Adopts
-	}
-	if text := path + " " + change; !slices.Contains(*list, text) {
-		*list = append(*list, text)
+	text := path + " " + change
+	if a.swarm.TodaysDefaults && !slices.Contains(a.Adopts, text) {
+		a.Adopts = append(a.Adopts, text)
 	}
 	return a.swarm.TodaysDefaults
-}
-
-// hold records why today's defaults leave a path as it is.
-func (a *adapter) hold(p *place, format string, args ...any) {
-	if a.swarm.TodaysDefaults {
-		a.Held = append(a.Held, p.Path+" "+fmt.Sprintf(format, args...))
-	}
 }
 
 // plainChange says what today's defaults do to a path that is deployed as a plain archive.
@@ -73,23 +60,22 @@ func (a *adapter) startsReceiving(p *place) bool {
 	if a.checkSource(p, p.Source) != nil || t.read(a.Dir, p.Source, checkout.Top) != nil {
 		return false
 	}
-	var tracked []string
-	for _, e := range t.entries {
-		if e.hash != "" && !slices.Contains(placeholders, path.Base(e.Name)) {
-			tracked = append(tracked, e.Name)
-		}
-	}
-	switch {
-	case len(tracked) > 0 && a.adopts(p.Path, "receives the files that git tracks"):
+
+	isContent := func(e entry) bool { return e.hash != "" && !slices.Contains(placeholders, path.Base(e.Name)) }
+	if slices.ContainsFunc(t.entries, isContent) {
 		return true
-	case len(tracked) > 0:
-		p.missed = fmt.Sprintf("%s is not sent, because %s started empty; deploy with --adopt-defaults, or write %s",
-			List(inProject(p.Path, tracked)), p.Path, line(p.Bind, compose.MountCopy))
-	case len(t.origins.withheld) > 0 && t.origins.repository != nil && !isImported:
+	}
+
+	// An import has brought the files that were there then. Only git can tell that others are meant to arrive, too.
+	mayHaveThem := isImported || (a.wasImported(volume) && t.origins.repository == nil)
+	if len(t.origins.withheld) > 0 && !mayHaveThem {
 		p.withheld = t.origins
 	}
 	return false
 }
+
+// wasImported reports whether the user has created a volume, and not a task.
+func (a *adapter) wasImported(volume string) bool { return a.swarm.Volumes[volume] == "" }
 
 // isEmpty reports whether a volume is known to have nothing that a task or a user has put there.
 func (a *adapter) isEmpty(volume string) bool {

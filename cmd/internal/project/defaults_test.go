@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
 )
@@ -39,7 +40,7 @@ func TestAdoptingDefaults(t *testing.T) {
 
 			d.today = true
 			adopted, got := d.run(t, deployed)
-			if !strings.Contains(got, c.want) || strings.Contains(got, "lacks: ") {
+			if !strings.Contains(got, c.want) {
 				t.Errorf("with today's defaults, want %q:\n%s", c.want, got)
 			}
 			if _, got := d.run(t, adopted); !strings.Contains(got, c.want) {
@@ -70,14 +71,8 @@ func TestEditsOnNode(t *testing.T) {
 	remote := deploy{today: true, files: "c=other", services: d.services}
 	stack, got := remote.run(t, deployed)
 	kept := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
-	if kept != first || !strings.Contains(got, "your files in ./c are not used") || strings.Contains(got, "in ./up") {
+	if kept != first || !strings.Contains(got, "compared with your ./c") || strings.Contains(got, "your ./up") {
 		t.Errorf("from a laptop, the digest is %q:\n%s", kept, got)
-	}
-
-	d.today = false
-	if stack, got := d.run(t, nil); len(stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels) > 1 ||
-		!strings.Contains(got, "lacks: ./c restarts") {
-		t.Errorf("with older defaults:\n%s", got)
 	}
 }
 
@@ -118,14 +113,14 @@ func TestEditsOfWritablePathsOnNode(t *testing.T) {
 	}
 }
 
-// A stack with older defaults does not restart for the digest of its writable file.
-func TestWritableFileOnNodeNeedsDefaults(t *testing.T) {
-	for _, today := range []bool{false, true} {
-		d := deploy{onNode: true, today: today, files: "c=1", has: "$DIR/c", services: a("'./c:/c'")}
+// A stack with older defaults restarts for its first digest only after an edit.
+func TestEditsOnNodeWithOlderDefaults(t *testing.T) {
+	for isEdited, updated := range map[bool]time.Time{false: time.Now().Add(time.Hour), true: time.Unix(1e9, 0)} {
+		d := deploy{onNode: true, updated: updated, files: "c=1", has: "$DIR/c", services: a("'./c:/c'")}
 		stack, got := d.run(t, nil)
 		_, follows := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
-		if follows != today || strings.Contains(got, "lacks: ./c restarts") == today {
-			t.Errorf("with today's defaults %v, edits are followed: %v\n%s", today, follows, got)
+		if follows != isEdited {
+			t.Errorf("the service has a digest: %v, want %v\n%s", follows, isEdited, got)
 		}
 	}
 }

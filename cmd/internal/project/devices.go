@@ -110,7 +110,7 @@ func (a *adapter) reportLeftOut(s *compose.Service, kept []devices.Device, probl
 		case isNew && len(lost) > 0:
 			a.errs = append(a.errs, fmt.Errorf("%sservice %s would lose %s, and cannot have %s instead, because %s", at,
 				s.Key, lost[0].Describe(), p.Name(), p.Why))
-		case isNew && !mayBeUnrecorded && p.Why != needsDefaults && a.wantsTasks(s):
+		case isNew && !mayBeUnrecorded && a.wantsTasks(s):
 			a.errs = append(a.errs, fmt.Errorf("%sservice %s cannot have %s, because %s; to run without it, remove "+
 				"the entry", at, s.Key, p.Name(), p.Why))
 		default:

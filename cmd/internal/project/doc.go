@@ -7,7 +7,8 @@
 //	decide.go, contested.go        what x-mount, earlier deploys and the nodes' disks demand for each path
 //	rules.go                       what becomes of a path otherwise
 //	convert.go, names.go           changing the specs; the names of volumes and secrets
-//	defaults.go                    what today's defaults change about a path's earlier form
+//	abandoned.go                   the volumes with data that a deploy would stop mounting
+//	defaults.go                    what a deploy changes about a path's earlier form
 //	send.go, seed.go               the files of read-only paths, and those of volumes
 //	tree.go                        reading a path's files
 //	origins.go                     which of them git tracks (git.go) or ignores (gitignore.go)

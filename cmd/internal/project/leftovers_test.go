@@ -156,18 +156,16 @@ var stories = map[string]func(s *site){
 	},
 	"a directory that started empty receives only tracked files": func(s *site) {
 		s.deploy("+.gitkeep")
-		s.deployUnchanged("+.gitkeep segment=1")
-		s.expectPlan("./p/segment is not sent", "git add")
+		s.deployUnchanged("+.gitkeep tmp/segment=1 app.log=1")
 		s.write("data=t")
-		s.deploy("+.gitkeep +rule=1 segment=1")
-		s.deploy("+.gitkeep +rule=2 segment=1")
+		s.deploy("+.gitkeep +rule=1 tmp/segment=1")
+		s.deploy("+.gitkeep +rule=2 tmp/segment=1")
 		s.deploy(".gitkeep rule=3 segment=1")
 		s.expect("data=t rule=3")
-		s.expectPlan("./p/segment is not sent", "x-mount: copy")
 		s.readOnly = true
 		s.deploy("+rule=4")
 		s.expect("data=t rule=4")
-		s.expectPlan("./p stays in volume s_p")
+		s.expectPlan("it stays in volume s_p")
 	},
 	"without git it receives nothing once it has data": func(s *site) {
 		s.deploy(".gitkeep")
@@ -183,11 +181,13 @@ var stories = map[string]func(s *site){
 		}
 		s.deployUnchanged("+.gitkeep +rule=1")
 	},
-	"older defaults leave it plain": func(s *site) {
+	"a stack with older defaults receives them, too": func(s *site) {
 		s.olderDefaults = true
 		s.deploy("+.gitkeep")
-		s.deployUnchanged("+.gitkeep +rule=1")
-		s.expectPlan("./p/rule is not sent", `lacks:["./p receives`)
+		s.write("data=t")
+		s.deployUnchanged("+.gitkeep")
+		s.deploy("+.gitkeep +rule=1")
+		s.expect("data=t rule=1")
 	},
 	"a stored spec without its seed does not end the edits": func(s *site) {
 		s.olderDefaults = true

@@ -50,6 +50,8 @@ type Swarm struct {
 	// Seeded has the state.LabelSeeded of the stack's volumes that have one.
 	Seeded map[string]string
 	Nodes  []Node
+	// updated has the time of each deployed service's last update.
+	updated map[string]time.Time
 	// volumeNodes has the name of a node with each volume.
 	volumeNodes map[string]string
 	// volumeHolders has the names of all nodes with each volume.
@@ -100,6 +102,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 	api := ownapi.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	s.volumeNodes, s.volumeHolders = map[string]string{}, map[string][]string{}
+	s.updated = map[string]time.Time{}
 	ofStack := filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))
 	services, err := manager.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack})
 	if err != nil {
@@ -107,6 +110,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 	}
 	for _, one := range services {
 		s.Deployed[one.Spec.Name] = one.Spec
+		s.updated[one.Spec.Name] = one.UpdatedAt
 	}
 	if len(p.Binds) > 0 || slices.ContainsFunc(p.Services, hasDevicesAndVolumes) {
 		list, err := api.Volumes(ctx, filters.Args{})
@@ -186,9 +190,10 @@ func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 		}
 	}
 	check.Volumes = slices.AppendSeq(s.seededMounts(), maps.Keys(s.Seeded))
-	for name, stands := range s.Volumes { // a plain volume matters only if the checkout has files for it
-		hasFiles := func(b compose.Bind) bool { return b.Path == stands && isDirWithFiles(b.Source) }
-		if strings.HasPrefix(name, p.Name+"_") && slices.ContainsFunc(p.Binds, hasFiles) {
+	for name, stands := range s.Volumes { // a plain volume matters only if the checkout has files for it, or leaves it
+		i := slices.IndexFunc(p.Binds, func(b compose.Bind) bool { return b.Path == stands })
+		matters := stands != "" && (i < 0 || isDirWithFiles(p.Binds[i].Source))
+		if strings.HasPrefix(name, p.Name+"_") && matters {
 			check.Volumes = append(check.Volumes, name)
 		}
 	}

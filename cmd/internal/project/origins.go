@@ -108,11 +108,18 @@ func (o *origins) leavesOut(at position, kind fs.FileMode, origin checkout.Origi
 	if !o.trackedOnly || origin == checkout.Tracked {
 		return false
 	}
-	if kind.IsDir() && o.tracks(at.file) {
-		return false // it is ignored, but has a file that is not
+	return !kind.IsDir() || !o.tracks(at.file) // an ignored directory may have a file that is not
+}
+
+// withhold records the files at or below an entry that is left out, unless git ignores them or they arrive otherwise.
+func (t *tree) withhold(at position, info fs.FileInfo, origin checkout.Origin) {
+	switch {
+	case origin != checkout.Untracked, t.isHidden(at.name), slices.Contains(placeholders, info.Name()):
+	case info.IsDir():
+		sent := len(t.entries)
+		_ = t.addDirectory(at) // what cannot be read is a program's data
+		t.entries = t.entries[:sent]
+	case info.Mode().IsRegular() && !isData(at.file):
+		t.origins.withheld = append(t.origins.withheld, at.name)
 	}
-	if origin == checkout.Untracked && !slices.Contains(placeholders, path.Base(at.name)) {
-		o.withheld = append(o.withheld, at.name)
-	}
-	return true
 }

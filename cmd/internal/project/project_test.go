@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -34,11 +35,12 @@ type deploy struct {
 	onNode2      string // a volume
 	volumes      string // that the swarm has without a label
 	labelled     string // a path that has a volume with the label
-	choose       Chooser
 	onNode, down bool
 	deployer     bool
 	// running is what the running tasks see, if there are any.
 	running TaskFiles
+	// updated is when the deployed services were last updated.
+	updated time.Time
 	// today is a stack with today's defaults.
 	today bool
 	// of04 leaves the services as 0.4 has stored them: without habits, and with plain archives.
@@ -84,6 +86,7 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
 	}
+	s.updated = map[string]time.Time{"s_a": d.updated}
 	if d.running != nil {
 		s.OpenTask = func(string) (TaskFiles, error) { return d.running, nil }
 	}
@@ -151,7 +154,7 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 	stack, err := compose.Load(t.Context(), compose.Source{
 		Files: []string{filepath.Join(dir, "c.yml")}, Stack: "s", Rules: specs.Rules{},
 		Machine: compose.Machine{Remote: !d.onNode, System: d.system, Home: filepath.Dir(dir)},
-		Adapt:   func(p *compose.Project) { report, refused = Adapt(p, d.swarm(p, deployed), d.choose) },
+		Adapt:   func(p *compose.Project) { report, refused = Adapt(p, d.swarm(p, deployed)) },
 	})
 	lines := report.Notes
 	for _, f := range report.Files {
@@ -160,9 +163,6 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 	}
 	for _, warning := range report.Warnings {
 		lines = append(lines, "warning: "+warning)
-	}
-	for _, text := range report.Lacks {
-		lines = append(lines, "lacks: "+text)
 	}
 	for _, c := range report.Conversions {
 		lines = append(lines, c.Path+": "+c.Text)
@@ -298,8 +298,6 @@ var adaptations = map[string]adaptation{
 		want: []string{"a: s_named-454bb9a4@/d s_named@/n s_x-y@/1 s_x-y-"}},
 	"what was sent becomes a volume": {before: deploy{files: "c/a=x", services: a("'./c:/d:ro'")},
 		now: deploy{files: "c/a=x", services: a(long("./c", "volume"))}, want: []string{"error:", "volume import s_c"}},
-	"a volume is left behind": {before: deploy{services: a("'./x:/x'")}, now: deploy{services: a("'./y:/y'")},
-		want: []string{"warning: c.yml:2: ./y gets a new, empty volume, and no service mounts s_x"}},
 
 	"a node has the path": {now: deploy{has: "$DIR/data/", services: a("'./data:/d', './data/x:/x'")},
 		want: []string{"a: $DIR/data@/d $DIR/data/x@/x;"}},
@@ -321,8 +319,11 @@ var adaptations = map[string]adaptation{
 	"x-mount with another path": {before: deploy{services: a(long("/a", "volume"))},
 		now: deploy{services: a(long("/b", "volume"))}, want: []string{"error:", "`meshswarm volume create s_b`"}},
 	"a node is down": {now: deploy{down: true, services: a("'./data:/d'")},
-		want: []string{"warning: c.yml:2: service a: ./data: node node2 does not answer", "x-mount: volume",
-			"a: $DIR/data@/d;"}},
+		want: []string{"error: c.yml:2: service a: ./data: node node2 does not answer", "x-mount: volume"}},
+	"x-mount decides then": {now: deploy{down: true, services: a(long("./data", "volume"))},
+		want: []string{"a: s_data@/d;"}},
+	"a missing read-only path does not wait for it": {now: deploy{down: true, services: a("'./plugins:/p:ro'")},
+		want: []string{"a: [./]@/p;"}},
 	"and no other node could mount the path": {now: deploy{down: true, files: "c", services: a("'./c:/c'")},
 		want: []string{"error: c.yml:2: service a: ./c: node node2 does not answer", "x-mount: copy"}},
 	"which does not matter later": {before: deploy{files: "c=x", services: a("'./data:/d', './c:/c:ro'")},
@@ -330,8 +331,9 @@ var adaptations = map[string]adaptation{
 		want: []string{"a: s_data@/d [.]@/c;"}},
 	"nor on macOS": {now: deploy{down: true, system: "darwin", services: a("'./data:/d'")},
 		want: []string{"a: s_data@/d;"}},
-	"on a node": {now: deploy{onNode: true, volumes: "s_data", services: a("'./data:/d'")},
-		want: []string{"a: $DIR/data@/d;"}},
+	"on a node": {now: deploy{onNode: true, services: a("'./data:/d'")}, want: []string{"a: $DIR/data@/d;"}},
+	"on a node, after an import": {now: deploy{onNode: true, volumes: "s_data", services: a("'./data:/d'")},
+		want: []string{"error: c.yml:2: service a: ./data: it would be an empty directory", "x-mount: volume"}},
 	"a file on a node": {now: deploy{onNode: true, files: "c=x", has: "$DIR/c", services: a("'./c:/c:ro'")},
 		want: []string{"./c: it stays a bind mount, because this command runs on a node", "x-mount: send}`",
 			"a: $DIR/c@/c:ro;"}},
@@ -357,7 +359,7 @@ var adaptations = map[string]adaptation{
 		want: []string{"./db: app.db is a program's data", "volume import s_db", "leads out of the project",
 			"c.yml:3: service b: no node has /var/run/docker.sock", "`- /run/user/7/m:/run/meshswarm`"}},
 	"a missing source is an empty directory": {now: deploy{services: a("'./plugins:/p:ro', './a.conf:/a.conf'")},
-		want: []string{"warning: c.yml:2: service a: ./plugins: neither this machine nor a node has it",
+		want: []string{"warning: c.yml:2: service a: ./plugins: neither this machine nor a node that answers",
 			"warning: c.yml:2: service a: ./a.conf: neither", "a: [./]@/a.conf [./]@/p;"}},
 	"until it has files": {before: deploy{services: a("'./plugins:/p:ro'")},
 		now: deploy{files: "plugins/x=1", services: a("'./plugins:/p:ro'")}, want: []string{"a: [./ x]@/p;"}},

@@ -33,7 +33,7 @@ func TestProjectBindsAreRecorded(t *testing.T) {
 			Adapt: func(p *compose.Project) {
 				s := swarmWithPaths(p, "")
 				s.ForDeployer = c.isDeployer
-				if _, err := Adapt(p, s, nil); err != nil {
+				if _, err := Adapt(p, s); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			},

@@ -84,6 +84,18 @@ func (a *adapter) refuseLeftovers(s *succession) {
 		List(inProject(s.place.root, names)), keep)
 }
 
+// refuseStrays refuses a seed that lacks files which only the volume still has, as after `stack rm`. Unless tasks have
+// written there, the next one may start on another node, without them.
+func (a *adapter) refuseStrays(s *succession) {
+	p := s.place
+	mayLeave := s.holder != nil && !s.have.HoldsData && len(a.admitting(a.Service(p.Service))) > 1
+	if strays := s.strays(); mayLeave && len(strays) > 0 && !a.swarm.RemovesLeftovers {
+		a.refuse(p, p.root, "only volume %s on node %s still has %s, and a task may start on another node. Deploy "+
+			"from a checkout that has that; to do without it, deploy once with --remove-leftovers",
+			a.volumeName(p.root), s.holder.name(), List(inProject(p.root, strays)))
+	}
+}
+
 // isSettled returns a test for the conflicts that are none: the file is a leftover, or the task seems to have the
 // checkout's. A node does not hash every file that tasks have written, and then its size has to do.
 func (s *succession) isSettled() func(name string) bool {
@@ -206,10 +218,21 @@ func (a *adapter) reportUnsent(s *succession) {
 	}
 }
 
-// reportWithheld reports the files that a volume does not receive, because it started empty and they are untracked.
+// reportWithheld refuses the files that a volume does not receive, because it started empty and they are untracked.
+// Those that seem to be this machine's data stop nothing.
 func (a *adapter) reportWithheld(p *place, root string, o *origins) {
 	paths := inProject(root, o.withheld)
 	if len(paths) == 0 {
+		return
+	}
+
+	// A repository ignores its data, so its other files are the user's work, unless an import has brought them.
+	isWork := isAuthored
+	if o.repository != nil && !a.wasImported(a.volumeName(root)) {
+		isWork = func(name string) bool { return !dataDirectory.MatchString(name) }
+	}
+	if !slices.ContainsFunc(paths, isWork) {
+		a.explain("skip", root, "this machine's data is not sent: %s", List(paths))
 		return
 	}
 
@@ -217,11 +240,6 @@ func (a *adapter) reportWithheld(p *place, root string, o *origins) {
 	if o.repository == nil {
 		send = "write " + line(p.Bind, compose.MountCopy)
 	}
-	text := fmt.Sprintf("%s is not sent: %s started empty, so it receives only what git tracks. To send it, %s; if it "+
+	a.refuse(p, root, "%s is not sent: %s started empty, so it receives only what git tracks. To send it, %s; if it "+
 		"is this machine's data, list it in .gitignore", List(paths), root, send)
-	if slices.ContainsFunc(paths, isAuthored) {
-		a.refuse(p, root, "%s", text)
-	} else {
-		a.Files = append(a.Files, FileChanges{Path: root, Warnings: []string{text}})
-	}
 }

@@ -187,6 +187,31 @@ var refusals = map[string]func(s *site){
 		s.deploy(".gitignore=state state=22")
 		s.expect("state=task")
 	},
+	"any other file for a directory that started empty": func(s *site) {
+		s.deploy("+.gitkeep")
+		s.deployUnchanged("+../.gitignore=*.bin +.gitkeep state/a.bin=1 empty/ pg/PG_VERSION=1 pg/base=1")
+		s.refuses(s.newCheckout("+.gitkeep logo.png=1"), "./p/logo.png", "`git add`")
+
+		s.imported = true
+		s.deployUnchanged("+.gitkeep logo.png=1")
+	},
+	"settings without git, beside a task's data": func(s *site) {
+		s.deploy(".gitkeep")
+		s.write("data=t")
+		s.refuses(s.newCheckout("new/rules.yml=1"), "./p/new/rules.yml", "x-mount: copy")
+
+		s.imported = true
+		s.deployUnchanged("new/rules.yml=1")
+	},
+	"uploads that only one of two nodes has": func(s *site) {
+		s.otherNodes = 1
+		s.deploy(ignoresMedia + "media/a=1")
+		s.history, s.secrets = nil, nil
+		s.refuses(s.newCheckout(ignoresMedia), "still has ./p/media/a", "--remove-leftovers")
+
+		s.removes = true
+		s.deploy(ignoresMedia)
+	},
 	"settings for a directory that started empty": func(s *site) {
 		s.deploy("+.gitkeep")
 		s.refuses(s.newCheckout("+.gitkeep rules.yml=1"), "./p/rules.yml", "`git add`", ".gitignore")

@@ -88,8 +88,7 @@ func (a *adapter) isOnNode(p *place) bool {
 
 // adoptVolumes turns existing plain volumes into seeded ones, which receive the checkout's files from now on. It does
 // so where x-mount asks for it, and for a volume that was imported for the source tree, whose edits have to reach the
-// tasks. With today's defaults, any other gets the files that git tracks. The files already in such a volume count as
-// written by tasks.
+// tasks. Any other gets the files that git tracks. The files already in such a volume count as written by tasks.
 func (a *adapter) adoptVolumes() {
 	for _, p := range a.places {
 		volume := a.volumeName(p.Path)
@@ -131,7 +130,8 @@ func (a *adapter) bySeededVolume(p *place, root string) (kind string) {
 		return compose.MountSend
 	}
 	if !a.isWritten(p) && root == p.Path && !isMissing(p.Source) {
-		a.hold(p, "stays in volume %s although it is read-only, because tasks may have written there", volume)
+		a.explain("keep", p.Path, "it stays in volume %s although it is read-only, because tasks may have written "+
+			"there", volume)
 	}
 	p.known = mounted
 	return compose.MountCopy

@@ -63,12 +63,11 @@ var rules = map[string]adaptation{
 		now: deploy{files: "Dockerfile=COPY_._.", services: "a: {build: ., image: i, volumes: " +
 			"[{type: bind, source: ., target: /app, x-mount: omit}]}"},
 		want: []string{"a:;"}},
-	"added to a service of 0.4 whose image lacks it": {before: deploy{of04: true, services: withoutCode},
-		now: deploy{files: "Dockerfile=FROM_x", services: builtIn}, want: []string{"a: s_project["}},
-	"or has it at another path": {before: deploy{of04: true, services: withoutCode},
-		now: deploy{files: `Dockerfile=WORKDIR_/a\nCOPY_._.`, services: builtIn}, want: []string{"a: s_project["}},
+	"another path is added to a service of 0.4": {before: deploy{of04: true, services: withoutCode},
+		now:  deploy{files: "up/a=x", services: "a: {build: ., image: i, volumes: ['./up:/up']}"},
+		want: []string{"a: s_up["}},
 	"added to a newer service": {before: deploy{services: withoutCode},
-		now: deploy{files: "Dockerfile=COPY_._.", services: builtIn}, want: []string{"a: s_project["}},
+		now: deploy{services: builtIn}, want: []string{"a: s_project["}},
 
 	"a database at first": {now: deploy{files: "db/app.db=" + sqlite, services: a("'./db:/d'")},
 		want: []string{"error:", "app.db is a program's data", "volume import s_db"}},
@@ -112,11 +111,6 @@ var rules = map[string]adaptation{
 		want: []string{"a: s_project[./ c.yml static/ static/a]@/app;", "b: s_project/static[", "!x-mount: omit"}},
 	"imported data does not": {now: deploy{files: "data/db=x", volumes: "s_data", services: a("'./data:/d'")},
 		want: []string{"a: s_data@/d;", "x-mount: copy"}},
-	"omitted after a write": {before: deploy{services: a("'.:/d'")},
-		now:  deploy{changed: "s_project/db", services: a(long(".", "omit"))},
-		want: []string{"warning:", "no longer sees what tasks have written to /d"}},
-	"omitted before one": {before: deploy{services: a("'.:/d'")}, now: deploy{services: a(long(".", "omit"))},
-		want: []string{"!warning"}},
 
 	"an old clone on a node": {
 		now: deploy{files: "a.conf=x c/a=x up/a=x", has: "$DIR/a.conf $DIR/c $DIR/up/",

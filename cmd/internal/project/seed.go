@@ -206,7 +206,7 @@ func (a *adapter) keepSeed(s *succession) error {
 		return errors.New("it is missing")
 	}
 
-	a.note(p.Bind, "%s is missing here, so volume %s keeps the files that it has", p.root, a.volumeName(p.root))
+	a.explain("keep", p.root, "it is missing here, so volume %s keeps the files that it has", a.volumeName(p.root))
 	if deployed != nil {
 		a.keepSecret(s, deployed.SecretName)
 	}

@@ -28,12 +28,7 @@ func (a *adapter) succeed(s *succession, removed []string) error {
 	if hasSameFiles {
 		terms.Round = s.last.files[checkout.Top].Terms.Round + 1
 	}
-	strays := s.strays()
-	if len(strays) > 0 && !s.have.HoldsData && s.holder != nil {
-		a.warn(p, "only volume %s on node %s still has %s; a task on another node starts without them, unless you "+
-			"deploy from a checkout that has them", a.volumeName(p.root), s.holder.name(),
-			List(inProject(p.root, strays)))
-	}
+	a.refuseStrays(s)
 	_, exists := a.volumes[a.volumeName(p.root)]
 	isUnknown := exists && s.last.files == nil && s.holder == nil && a.silentNode(p.binds...) != nil
 	terms.Incomplete = terms.Incomplete || isUnknown

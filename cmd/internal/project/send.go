@@ -112,7 +112,8 @@ func (a *adapter) withRemedy(p *place, err error) error {
 // noteScript warns of a script with Windows line ends, unless its name is empty.
 func (a *adapter) noteScript(p *place, name string) {
 	if name != "" {
-		a.note(p.Bind, "%s is a script with Windows line endings (CRLF), which Linux cannot run: save it with LF", name)
+		a.Notes = append(a.Notes, fmt.Sprintf("%sservice %s: %s is a script with Windows line endings (CRLF), which "+
+			"Linux cannot run: save it with LF", p.At, p.Service, name))
 	}
 }
 
@@ -131,9 +132,9 @@ func (a *adapter) sendEmpty(p *place) error {
 	a.mountArchive(p, name, plainOwner)
 	writable := p.Bind
 	writable.ReadOnly = false
-	a.warn(p, "neither this machine nor a node has it, so %s is an empty, read-only directory: create it here and "+
-		"deploy again, or for a directory that a service writes to, write %s", p.Target,
-		line(writable, compose.MountVolume))
+	a.Warnings = append(a.Warnings, fmt.Sprintf("%sservice %s: %s: neither this machine nor a node that answers has "+
+		"it, so %s is an empty, read-only directory: create it here and deploy again, or for a directory that a "+
+		"service writes to, write %s", p.At, p.Service, p.Path, p.Target, line(writable, compose.MountVolume)))
 	return nil
 }
 

@@ -36,6 +36,9 @@ type site struct {
 	hashesLittle bool
 	// covers adds an unnamed volume at /p/uploads.
 	covers bool
+	// otherNodes is how many nodes there are without the volume. imported has the user create it.
+	otherNodes int
+	imported   bool
 
 	secrets []swarm.Secret
 	// history has the spec of each deploy that has changed it. report is that of the last deploy.
@@ -93,7 +96,7 @@ func (s *site) contents() checkout.Contents {
 func (s *site) swarm() *Swarm {
 	w := &Swarm{
 		TodaysDefaults: !s.olderDefaults, RemovesLeftovers: s.removes,
-		Secrets: s.secrets, Archives: s, Nodes: make([]Node, 1),
+		Secrets: s.secrets, Archives: s, Nodes: make([]Node, 1+s.otherNodes),
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{},
 	}
 	if len(s.history) > 0 {
@@ -101,6 +104,9 @@ func (s *site) swarm() *Swarm {
 	}
 	if s.files != nil {
 		w.Volumes["s_p"], w.Seeded["s_p"] = "./p", s.labels[state.LabelSeeded]
+		if s.imported {
+			w.Volumes["s_p"] = ""
+		}
 		n, contents := &w.Nodes[0], s.contents()
 		for name, e := range contents.Changed {
 			if s.hashesLittle && e.Size != contents.Sent[name].Size {
@@ -189,7 +195,7 @@ func (s *site) try(dir string) (restarts bool, refusal error) {
 	var refused error
 	stack, err := compose.Load(s.Context(), compose.Source{
 		Files: []string{file}, Stack: "s", Rules: specs.Rules{}, Machine: compose.Machine{Remote: true},
-		Adapt: func(p *compose.Project) { s.report, refused = Adapt(p, s.swarm(), nil) },
+		Adapt: func(p *compose.Project) { s.report, refused = Adapt(p, s.swarm()) },
 	})
 	s.must(errors.Join(err, refused))
 	for _, f := range s.report.Files {
@@ -341,7 +347,7 @@ func (s *site) expect(want string) {
 // expectPlan looks for parts of the last deploy's report. A part that begins with "!" must be missing.
 func (s *site) expectPlan(parts ...string) {
 	s.Helper()
-	got := fmt.Sprintf("%+v lacks:%q held:%q", s.report.Files, s.report.Lacks, s.report.Held)
+	got := fmt.Sprintf("%+v %+v", s.report.Files, s.report.Conversions)
 	for _, part := range parts {
 		if part, unwanted := strings.CutPrefix(part, "!"); strings.Contains(got, part) == unwanted {
 			s.Errorf("want %q (%t) in %s", part, !unwanted, got)

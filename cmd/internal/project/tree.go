@@ -143,6 +143,7 @@ func (t *tree) add(at position, info fs.FileInfo) (err error) {
 	if t.isSeed() {
 		marks := t.origins.of(at, info.Mode())
 		if t.origins.leavesOut(at, info.Mode(), marks.Origin) {
+			t.withhold(at, info, marks.Origin)
 			return nil
 		}
 		checkout.Mark(&e.Header, marks)

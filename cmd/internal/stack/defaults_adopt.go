@@ -67,12 +67,10 @@ func (plan *stackPlan) explainDefaults() {
 			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", text)
 		}
 	}
-	held := plan.o.paths.Held
 	if plan.o.adopt || plan.o.DryRun { // otherwise these services simply stay as they are
-		held = slices.Concat(plan.held, held)
-	}
-	for _, text := range held {
-		plan.note("%s", text)
+		for _, text := range plan.held {
+			plan.note("%s", text)
+		}
 	}
 	if !plan.o.adopt {
 		plan.noteOlderSites()
@@ -93,7 +91,7 @@ func describeDefaults(newer []newerDefault, paths []string) (lines []string) {
 
 // printLacks says in one line that today's defaults would change the stack. A dry run lists them.
 func (plan *stackPlan) printLacks(newer []newerDefault) {
-	lacks := describeDefaults(newer, plan.o.paths.Lacks)
+	lacks := describeDefaults(newer, nil)
 	if len(lacks) == 0 {
 		return
 	}

@@ -24,7 +24,7 @@ type projectFiles struct {
 	paths project.Report
 	// removeLeftovers is --remove-leftovers.
 	removeLeftovers bool
-	// missedEdits are the warnings that are repeated at the end.
+	// missedEdits are the warnings of what a rollback cannot restore. They are repeated at the end.
 	missedEdits []string
 }
 
@@ -37,7 +37,7 @@ func (f *projectFiles) fileFlags() []cli.Flag {
 // adaptPaths asks the swarm about the project's paths, and replaces their mounts. obstacles lists what the nodes could
 // not run, and unreached is why the swarm could not be asked.
 func (o *Options) adaptPaths(
-	ctx context.Context, p *command.Program, node *client.Client, choose project.Chooser,
+	ctx context.Context, p *command.Program, node *client.Client,
 ) (obstacles, unreached error) {
 	found, unreached := project.Ask(ctx, node, o.files)
 	if unreached != nil {
@@ -49,7 +49,7 @@ func (o *Options) adaptPaths(
 	found.TodaysDefaults = o.hasDefault(defaults.ProjectPaths)
 	found.GetsDevices = o.hasDefault(defaults.Devices)
 	found.OpenTask = func(name string) (project.TaskFiles, error) { return service.OpenFiles(ctx, p, node, name) }
-	o.paths, obstacles = project.Adapt(o.files, found, choose)
+	o.paths, obstacles = project.Adapt(o.files, found)
 	return obstacles, nil
 }
 

@@ -25,10 +25,6 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 	var misnamed, unreached error
 	from := o.Source(p, name)
 	from.NameFromDir = p.Attended() && !o.Sealed
-	var choose project.Chooser
-	if p.Attended() && !o.Sealed {
-		choose = p.Choose
-	}
 	from.Adapt = func(files *compose.Project) {
 		o.files = files
 		if !o.Sealed {
@@ -43,7 +39,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 			unreached = o.askDefaults(ctx, node, files.Name)
 		}
 		if unreached == nil {
-			obstacles, unreached = o.adaptPaths(ctx, p, node, choose)
+			obstacles, unreached = o.adaptPaths(ctx, p, node)
 		}
 	}
 	stack, err := compose.Load(ctx, from)
