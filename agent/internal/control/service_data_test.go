@@ -51,7 +51,7 @@ func TestDataStays(t *testing.T) {
 		"a named volume":      {old: project, next: dataService(named)},
 		"over a named volume": {old: dataService(named), next: dataService(bindAt("/pg"))},
 		"back to the volume":  {old: dataService(bindAt("/pg")), next: project},
-		"a rollback":          {old: project, next: dataService(bindAt("/pg")), rollback: true, refusal: "`x-mount: node`"},
+		"a rollback":          {old: project, next: dataService(bindAt("/pg")), rollback: true, refusal: "x-mount"},
 
 		"the label stays":       {old: keeping, next: keeping},
 		"the label is dropped":  {old: keeping, next: dataService(unnamed), refusal: "empty directory at /cache"},

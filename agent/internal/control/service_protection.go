@@ -73,8 +73,8 @@ func (b *Backend) keepProtection(next, present *swarm.ServiceSpec) (warning []st
 
 		isKept, err := p.keep(next, present)
 		if err != nil {
-			return nil, apierr.Invalid("service %s has a protection (%s) that does not fit this update: %w. To give it "+
-				"up, %s", next.Name, p.name, err, howToRemove(p.name))
+			return nil, apierr.Invalid("service %s has a protection (%s) that does not fit this update: %w. To give "+
+				"it up, %s", next.Name, p.name, err, howToRemove(p.name))
 		}
 		if isKept && p.noun != "" {
 			names = append(names, p.name)

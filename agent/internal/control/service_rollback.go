@@ -26,8 +26,8 @@ func keepInRollback(previous, present *swarm.ServiceSpec) (warning []string, _ e
 
 		isKept, err := p.keep(previous, present)
 		if err != nil {
-			return nil, apierr.Invalid("service %s has a protection (%s) that does not fit its previous spec: %w. Make "+
-				"the change with `meshswarm service update` or `meshswarm deploy`", present.Name, p.name, err)
+			return nil, apierr.Invalid("service %s has a protection (%s) that does not fit its previous spec: %w. "+
+				"Make the change with `meshswarm service update` or `meshswarm deploy`", present.Name, p.name, err)
 		}
 		if isKept && p.noun != "" {
 			nouns = append(nouns, p.noun)

@@ -45,7 +45,8 @@ func TestRollbackKeepsProtections(t *testing.T) {
 			if d := cmp.Diff(stackService(c.want).Spec.Labels, spec.Labels); d != "" {
 				t.Errorf("the labels (-want +got):\n%s", d)
 			}
-			if got := strings.Join(warnings, "\n"); (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {
+			got := strings.Join(warnings, "\n")
+			if (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {
 				t.Errorf("the warnings are %q, want %q", got, c.warning)
 			}
 		})

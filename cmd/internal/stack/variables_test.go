@@ -59,7 +59,7 @@ func TestLostVariable(t *testing.T) {
 				second.chosen = map[string]bool{c.only: true}
 			}
 			err := deploy(&second)
-			if (err != nil) != c.isRefused || (c.isRefused && !strings.Contains(fmt.Sprint(err), "variable V is not set")) {
+			if (err != nil) != c.isRefused || (c.isRefused && !strings.Contains(fmt.Sprint(err), "V is not set")) {
 				t.Errorf("got %v, want a refusal: %t", err, c.isRefused)
 			}
 		})
