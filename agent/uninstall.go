@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
+	nodevolume "github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -181,7 +182,8 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 	}
 	own, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), volumes)
 	for _, name := range []string{filepath.Join(datadir.CSI, "volumes.json"), datadir.CSI, datadir.Plugins,
-		datadir.Snapshots, datadir.NoBoot, access.AuditFile, access.OldAuditFile} {
+		filepath.Join(datadir.Snapshots, nodevolume.LedgerFile), datadir.Snapshots, datadir.NoBoot, access.AuditFile,
+		access.OldAuditFile} {
 		_ = os.Remove(filepath.Join(dataDir, name)) // the sockets of plugins are the user's
 	}
 	return append(kept, own...), err

@@ -18,8 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// ledgerFile, in LedgerConfig.Dir, has the storedLedger.
-const ledgerFile = "volumes.json"
+// LedgerFile, in LedgerConfig.Dir, has the storedLedger.
+const LedgerFile = "volumes.json"
 
 // Engine lists the node's volumes (docker.Executor).
 type Engine interface {
@@ -64,7 +64,7 @@ type Ledger struct {
 	removed  map[string]bool
 }
 
-// storedLedger is the content of ledgerFile. It is void for a node that has joined again, with another ID.
+// storedLedger is the content of LedgerFile. It is void for a node that has joined again, with another ID.
 type storedLedger struct {
 	Node    string           `json:"node"`
 	Entries map[string]entry `json:"entries"`
@@ -104,7 +104,7 @@ func (l *Ledger) edit(change func(entries map[string]entry)) map[string]entry {
 
 func (l *Ledger) load() {
 	var stored storedLedger
-	err := jsonfile.Read(filepath.Join(l.cfg.Dir, ledgerFile), &stored)
+	err := jsonfile.Read(filepath.Join(l.cfg.Dir, LedgerFile), &stored)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		l.log.Warn("read which volumes this node has had", "err", err)
 	}
@@ -129,7 +129,7 @@ func (l *Ledger) save() {
 	data, _ := json.Marshal(storedLedger{l.cfg.NodeID, entries}) // these types cannot fail
 	err := os.MkdirAll(l.cfg.Dir, 0o700)
 	if err == nil {
-		err = durable.WriteFile(filepath.Join(l.cfg.Dir, ledgerFile), data)
+		err = durable.WriteFile(filepath.Join(l.cfg.Dir, LedgerFile), data)
 	}
 	if err != nil {
 		l.log.Warn("record which volumes this node has", "err", err)
