@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/ownport"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -30,7 +31,7 @@ func Command(p *command.Program) *cli.Command {
 		Name: "proxy", Usage: "Reach the services of a network by name, through a local SOCKS5 and HTTP proxy",
 		ArgsUsage: "NETWORK",
 		Description: "It listens on 127.0.0.1 until you interrupt it, and reaches only the tasks of that network. " +
-			"Every account of this\nmachine can use it meanwhile.",
+			"On Linux, it serves\nonly your own account.",
 		Flags: []cli.Flag{flags.Uint(&port, "port", "Port on 127.0.0.1; 0 chooses a free one")},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			n := network{ownapi.New(node), c.Args().First(), p.DescribeError}
@@ -44,7 +45,7 @@ func Command(p *command.Program) *cli.Command {
 			}
 			defer kept.CloseIdleConnections()
 			n.client.Send = kept.RoundTrip
-			ln, err := net.Listen("tcp4", fmt.Sprint("127.0.0.1:", port))
+			ln, err := ownport.Listen("tcp4", fmt.Sprint("127.0.0.1:", port), p.Err)
 			if err != nil {
 				return fmt.Errorf("%w: choose another --port", err)
 			}

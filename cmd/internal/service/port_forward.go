@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/ownport"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -24,7 +25,8 @@ func portForwardCommand(p *command.Program) *cli.Command {
 		Name: "port-forward", Usage: "Forward local ports to a running task, without publishing them",
 		ArgsUsage: "SERVICE[.SLOT]|TASK [LOCAL:]PORT [[LOCAL:]PORT...]",
 		Description: "It runs until you interrupt it, and also reaches programs that only listen on the task's own " +
-			"localhost. When the\ntask has ended, the next connection goes to another task of the service.",
+			"localhost. When the\ntask has ended, the next connection goes to another task of the service. " +
+			"On Linux, a loopback address\nserves only your own account.",
 		Flags: []cli.Flag{flags.String(&address, "address", "Local address to listen on")},
 		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
 			name := c.Args().First()
@@ -37,8 +39,7 @@ func portForwardCommand(p *command.Program) *cli.Command {
 				if err != nil {
 					return err
 				}
-				var lc net.ListenConfig
-				ln, err := lc.Listen(ctx, "tcp", net.JoinHostPort(address, local))
+				ln, err := ownport.Listen("tcp", net.JoinHostPort(address, local), p.Err)
 				if err != nil {
 					return fmt.Errorf("listen here: %w: choose another port with LOCAL:%d", err, port)
 				}
