@@ -1,10 +1,8 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"io"
 	"net"
 	"net/http"
 	"regexp"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
 
 func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Request) error {
@@ -60,14 +59,10 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (h
 		return w, func() {}
 	}
 	answer := &answerStart{statusRecorder: statusRecorder{ResponseWriter: w}}
-	var deploy bytes.Buffer
-	if e.Action == "stack deploy" { // the handler limits the body
-		r.Body = readCloser{io.TeeReader(r.Body, &deploy), r.Body}
-	}
 	return answer, func() {
 		e.Status = answer.code
 		var request struct{ Restores int }
-		if json.Unmarshal(deploy.Bytes(), &request) == nil && request.Restores != 0 {
+		if e.Action == "stack deploy" && json.Unmarshal(jsonbody.Held(r), &request) == nil && request.Restores != 0 {
 			e.Action = "stack rollback"
 		}
 		if m := createdObject.FindSubmatch(answer.start); m != nil && e.Object == "" && verb == "create" {
@@ -114,11 +109,6 @@ var verbs = map[string]string{
 	"DELETE volume move":      "move cancel",
 	"GET task archive":        "copy from",
 	"PUT task archive":        "copy to",
-}
-
-type readCloser struct {
-	io.Reader
-	io.Closer
 }
 
 // createdObject matches the ID or name in the answer to a request that creates something.

@@ -129,7 +129,7 @@ func (s *containerServer) showContainer(
 	if err := json.Unmarshal(raw, &c); err != nil {
 		return nil, fmt.Errorf("decode container: %w", err)
 	}
-	if _, hidden := c.Labels[state.LabelSandbox]; hidden {
+	if c.Labels[state.LabelSandbox] != "" {
 		return nil, nil
 	}
 	running := c.State == container.StateRunning || c.State == container.StatePaused

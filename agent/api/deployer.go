@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -18,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -159,10 +159,10 @@ func (p *usersServer) serveDeployer(
 }
 
 // semaphoresFor returns the semaphores that a deployer's request needs before its body is read. Only a deploy may
-// exceed maxSwarmBody, and all deployers together send one such body at a time.
+// exceed maxBody, and all deployers together send one such body at a time.
 func (p *usersServer) semaphoresFor(r *http.Request, limit int64, ofUser chan struct{}) []chan struct{} {
-	mayBeLarge := r.ContentLength < 0 || r.ContentLength > maxSwarmBody
-	if mayBeLarge && limit > maxSwarmBody {
+	mayBeLarge := r.ContentLength < 0 || r.ContentLength > maxBody
+	if mayBeLarge && limit > maxBody {
 		return []chan struct{}{ofUser, p.largeBody}
 	}
 	return []chan struct{}{ofUser}
@@ -189,7 +189,7 @@ func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
 func holdBody(w http.ResponseWriter, r *http.Request, limit int64) error {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Now().Add(viewerTimeout))
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
+	body, err := jsonbody.Hold(r, limit)
 	if err != nil {
 		return apierr.Invalid("read the request, which may have %d bytes: %w", limit, err)
 	}
@@ -201,6 +201,6 @@ func holdBody(w http.ResponseWriter, r *http.Request, limit int64) error {
 // setBody replaces a request's body and marks it as JSON, so that no handler reads unchecked parameters from it as a
 // form.
 func setBody(r *http.Request, body []byte) {
-	replaceBody(r, body)
+	jsonbody.Set(r, body)
 	r.Header.Set("Content-Type", "application/json")
 }

@@ -14,10 +14,10 @@ func TestLargeBodiesOfDeployersTakeTurns(t *testing.T) {
 		length, limit int64
 		waits         bool
 	}{
-		"an ordinary deploy":         {maxSwarmBody, ownapi.MaxDeployRequest, false},
-		"a large deploy":             {maxSwarmBody + 1, ownapi.MaxDeployRequest, true},
+		"an ordinary deploy":         {maxBody, ownapi.MaxDeployRequest, false},
+		"a large deploy":             {maxBody + 1, ownapi.MaxDeployRequest, true},
 		"a deploy of unknown length": {-1, ownapi.MaxDeployRequest, true},
-		"another request":            {-1, maxSwarmBody, false},
+		"another request":            {-1, maxBody, false},
 	} {
 		got := p.semaphoresFor(&http.Request{ContentLength: c.length}, c.limit, ofUser)
 		if slices.Contains(got, p.largeBody) != c.waits || got[0] != ofUser {

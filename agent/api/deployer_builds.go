@@ -195,7 +195,7 @@ func (e *engine) load(ctx context.Context, version string, archive io.Reader) er
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode >= http.StatusMultipleChoices {
-		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxSwarmBody)) // a part of the message is enough
+		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxBody)) // a part of the message is enough
 		return &engineError{code: resp.StatusCode, body: body}
 	}
 	return image.ReadMessages(resp.Body, nil)

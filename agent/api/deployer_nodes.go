@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -67,13 +68,13 @@ func (s *Server) checkOwnData(
 	})
 	setBody(r, body)
 	r.Header.Del("Accept-Encoding")
-	answer := &listen.Buffer{}
+	answer := &limitedBuffer{}
 	ask := s.onNode(ownapi.PathNodeCheck, "it cannot say what it has")
 	if err := ask(ctx, answer, r, vars); err != nil {
 		return err
 	}
 	var found state.NodeFindings
-	if answer.Code != http.StatusOK || json.Unmarshal(answer.Bytes(), &found) != nil {
+	if answer.Code != http.StatusOK || jsonbody.Unmarshal(answer.Bytes(), &found) != nil {
 		return apierr.Unavailable("the node cannot say what it has (status %d)", answer.Code)
 	}
 	return httputils.WriteJSON(w, http.StatusOK, state.NodeFindings{
@@ -81,4 +82,18 @@ func (s *Server) checkOwnData(
 		ChangedFiles: found.ChangedFiles, Contents: found.Contents,
 		Directories: keep(found.Directories, func(p state.DataPath) bool { return own.Services[p.Service] }),
 	})
+}
+
+// maxFindings limits a node's answer to a check, which lists the changed files of its volumes.
+const maxFindings = 32 << 20
+
+// limitedBuffer holds the answer of another node. The proxy breaks off one that is longer than maxFindings.
+type limitedBuffer struct{ listen.Buffer }
+
+// Write implements http.ResponseWriter.
+func (b *limitedBuffer) Write(p []byte) (int, error) {
+	if b.Len()+len(p) > maxFindings {
+		return 0, &http.MaxBytesError{Limit: maxFindings}
+	}
+	return b.Buffer.Write(p)
 }

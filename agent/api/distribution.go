@@ -319,7 +319,7 @@ func (e *engine) distribution(
 		return found, e.unreachable(err)
 	}
 	defer resp.Body.Close()
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxSwarmBody))
+	data, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	if err != nil {
 		return found, e.unreachable(err)
 	}

@@ -157,6 +157,5 @@ func ofSandbox(event []byte) bool {
 	if json.Unmarshal(event, &e) != nil {
 		return false
 	}
-	_, is := e.Actor.Attributes[state.LabelSandbox]
-	return is
+	return e.Actor.Attributes[state.LabelSandbox] != ""
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptrace"
@@ -22,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -69,7 +69,7 @@ func (f *forwarder) viaLeader(next httputils.APIFunc) httputils.APIFunc {
 		if err != nil {
 			return err
 		}
-		body, err := io.ReadAll(r.Body)
+		body, err := jsonbody.Hold(r, ownapi.MaxDeployRequest) // the route's own limit has been applied
 		if err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (f *forwarder) viaLeader(next httputils.APIFunc) httputils.APIFunc {
 			if !c.IsLeader() || c.Verify(ctx) != nil {
 				return false, nil
 			}
-			r.Body = io.NopCloser(bytes.NewReader(body))
+			jsonbody.Set(r, body)
 			err = next(ctx, w, r, vars)
 			return !errors.Is(err, state.ErrNotLeader), err
 		}

@@ -15,7 +15,7 @@ import (
 // no whole list is refused.
 func FuzzCopyContainers(f *testing.F) {
 	for limit := range 4 {
-		f.Add([]byte(`[{"Id":"a","Labels":{"meshswarm.sandbox":""}},{"Id":"b"}, {"Id":"c","Labels":{"x":""}}]`), limit)
+		f.Add([]byte(`[{"Id":"a","Labels":{"meshswarm.sandbox":"t"}},{"Id":"b"}, {"Id":"c","Labels":{"x":""}}]`), limit)
 	}
 	for _, broken := range []string{`[{`, `[{"Id":"a"}`, `[1]`, `{}`, `null`} {
 		f.Add([]byte(broken), 0)
@@ -31,7 +31,7 @@ func FuzzCopyContainers(f *testing.F) {
 			}
 			var c containerSummary
 			valid = valid && json.Unmarshal(raw, &c) == nil
-			if _, sandbox := c.Labels[state.LabelSandbox]; !sandbox {
+			if c.Labels[state.LabelSandbox] == "" {
 				want = append(want, raw)
 			}
 		}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,6 +10,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
 
 // jsonObject is a JSON object of the engine or for it. Fields that this program does not know stay as they are.
@@ -91,32 +91,17 @@ func changeBody(r *http.Request, change func(jsonObject) error) error {
 	if body, err = json.Marshal(o); err != nil {
 		return err
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	r.ContentLength = int64(len(body))
+	jsonbody.Set(r, body)
 	return nil
 }
 
-// replaceBody gives a request another body, of a known length.
-func replaceBody(r *http.Request, body []byte) {
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	r.ContentLength = int64(len(body))
-	r.TransferEncoding = nil
-}
-
-// peek reads a small JSON body into v, and leaves the body as it was for the proxy.
+// peek reads a JSON body into v, and leaves the body as it was for the proxy.
 func peek(r *http.Request, v any) error {
-	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxSwarmBody))
+	data, err := jsonbody.Hold(r, maxBody)
 	if err != nil {
 		return err
 	}
-	put := func() {
-		r.Body = io.NopCloser(bytes.NewReader(data))
-		r.ContentLength = int64(len(data))
-	}
-	put()
-	if err := httputils.ReadJSON(r, v); err != nil {
-		return err
-	}
-	put()
-	return nil
+
+	defer jsonbody.Set(r, data) // for the next reader
+	return httputils.ReadJSON(r, v)
 }

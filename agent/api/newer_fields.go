@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"io"
 	"maps"
 	"net/http"
 	"strconv"
@@ -13,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/versions"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,14 +35,14 @@ func (s *Server) withNewerFields(rt *route, next httputils.APIFunc) httputils.AP
 				return next(ctx, w, r, vars) // the engine reads it in its own version
 			}
 		}
-		body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxSwarmBody))
+		body, err := jsonbody.Hold(r, maxBody)
 		if err == nil {
 			body, err = translate(body)
 		}
 		if err != nil {
 			return err
 		}
-		replaceBody(r, body)
+		jsonbody.Set(r, body)
 		return next(ctx, w, r, vars)
 	}
 }

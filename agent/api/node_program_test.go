@@ -82,7 +82,7 @@ func runServer(t *testing.T, cfg Config) (s *Server, send func(method, path, bod
 func TestUpgradeRequests(t *testing.T) {
 	u := &fakeUpgrader{}
 	_, send, stop := runServer(t, Config{Socket: filepath.Join(shortDir(t), "s"), Upgrader: u})
-	if code := send("PUT", "/program?sha256=x", strings.Repeat("x", maxSwarmBody+1)); code != http.StatusOK {
+	if code := send("PUT", "/program?sha256=x", strings.Repeat("x", maxBody+1)); code != http.StatusOK {
 		t.Errorf("a program: %d", code)
 	}
 	for query, want := range map[string]int{
@@ -97,7 +97,7 @@ func TestUpgradeRequests(t *testing.T) {
 		}
 	}
 	stop()
-	if u.received != maxSwarmBody+1 || u.request != (ownapi.Upgrade{SHA256: "x",
+	if u.received != maxBody+1 || u.request != (ownapi.Upgrade{SHA256: "x",
 		Timeout: ownapi.DefaultUpgradeTimeout}) {
 		t.Errorf("%d bytes, %+v", u.received, u.request)
 	}

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -76,7 +76,7 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 // serveCheck answers ownapi.PathNodeCheck.
 func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	var check state.NodeCheck
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, ownapi.MaxCheck)).Decode(&check); err != nil {
+	if err := jsonbody.Decode(r.Body, ownapi.MaxCheck, &check); err != nil {
 		return apierr.Invalid("the check: %w", err)
 	}
 	m, _ := s.cfg.Member()

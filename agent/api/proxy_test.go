@@ -250,7 +250,7 @@ func showPlain(raw json.RawMessage) (json.RawMessage, error) {
 
 func TestCopyContainers(t *testing.T) {
 	for _, tt := range []struct{ name, in, want string }{
-		{"empty", `[]`, "[]\n"}, {"none left", `[{"Labels":{"meshswarm.sandbox":""}}]`, "[]\n"},
+		{"empty", `[]`, "[]\n"}, {"none left", `[{"Labels":{"meshswarm.sandbox":"t"}}]`, "[]\n"},
 		{"null labels", `[{"Id":"a","Labels":null}]`, `[{"Id":"a","Labels":null}]` + "\n"},
 		{"cut", `[{"Id":"a"},`, ""}, {"no list", `{}`, ""}, {"garbage", `[1]`, ""}, {"nothing", ``, ""},
 	} {

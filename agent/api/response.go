@@ -20,12 +20,22 @@ type statusRecorder struct {
 	http.ResponseWriter
 	code    int
 	flushed bool // the response is a stream
+	// onAnswer, unless it is nil, is called when the response begins, and perhaps again later.
+	onAnswer func()
+}
+
+// begin records the status with which the response begins.
+func (w *statusRecorder) begin(code int) {
+	w.code = code
+	if w.onAnswer != nil {
+		w.onAnswer()
+	}
 }
 
 func (w *statusRecorder) WriteHeader(code int) {
 	firstFinal := w.code == 0 && code >= 200
 	if firstFinal || code == http.StatusSwitchingProtocols {
-		w.code = code
+		w.begin(code)
 	}
 	if _, marked := w.Header()[reason.Header]; code >= http.StatusBadRequest && !marked {
 		reason.SetHeader(w.Header(), reason.Message{})
@@ -35,7 +45,7 @@ func (w *statusRecorder) WriteHeader(code int) {
 
 func (w *statusRecorder) Write(b []byte) (int, error) {
 	if w.code == 0 {
-		w.code = http.StatusOK
+		w.begin(http.StatusOK)
 	}
 	return w.ResponseWriter.Write(b)
 }
@@ -51,7 +61,7 @@ func (w *statusRecorder) Flush() {
 
 // Hijack is for the proxy's connection upgrades.
 func (w *statusRecorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	w.code = http.StatusSwitchingProtocols
+	w.begin(http.StatusSwitchingProtocols)
 	return http.NewResponseController(w.ResponseWriter).Hijack()
 }
 

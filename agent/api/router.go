@@ -268,26 +268,26 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	case byEither:
 		handler = s.leader.caughtUp(handler)
 	}
-	// An uploaded binary or archive is streamed, not held in memory. The binary has its own limit, and the disk limits
-	// an archive.
-	archive := rt.path == ownapi.PathNodeImport || (rt.path == ownapi.PathTask && r.Method == http.MethodPut)
-	streamed := archive || rt.path == ownapi.PathNodeProgram
-	forSwarm := rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]
-	if forSwarm && !streamed {
-		r.Body = http.MaxBytesReader(rw, r.Body, rt.maxBody())
-		leave, err := s.acquireBody(r, rt.maxBody())
-		if err != nil {
-			return // the client has disconnected
-		}
-		defer leave()
-		s.eventBuffer.Refresh(r.Context())
-	}
-	if archive {
+
+	body := &bodyShare{room: s.bodies}
+	defer body.leave()
+	rw.onAnswer = body.answers
+	err := body.admit(rt, r)
+
+	if rt.isArchive() {
 		defer linger(w, r)()
 	}
+	forSwarm := rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]
+	if forSwarm && !rt.isStream(r) {
+		s.eventBuffer.Refresh(r.Context())
+	}
+
 	rw.Header().Set("Docker-Experimental", "false")
 	handler = refuseOldCommands(s.withVersion(s.withNewerFields(rt, handler)))
-	if err := handler(r.Context(), rw, r, vars); err != nil {
+	if err == nil {
+		err = handler(r.Context(), rw, r, vars)
+	}
+	if err != nil {
 		s.writeError(rw, r, version, err)
 	}
 	if rw.code == 0 {
@@ -314,28 +314,6 @@ func (s *Server) withVersion(next httputils.APIFunc) httputils.APIFunc {
 		}
 		return err
 	}
-}
-
-// maxBody returns the limit for the body of a request about the swarm.
-func (r *route) maxBody() int64 {
-	if r.path == ownapi.PathSubmitDeploy {
-		return ownapi.MaxDeployRequest
-	}
-	return maxSwarmBody
-}
-
-// acquireBody waits until the bodies of all requests in progress leave room for this one. A body of unknown length
-// counts as the longest possible. The largest deploys take half of the room, so that other requests go on beside one.
-func (s *Server) acquireBody(r *http.Request, limit int64) (leave func(), err error) {
-	weight := r.ContentLength
-	if weight < 0 || weight > limit {
-		weight = limit
-	}
-	weight = min(weight, maxBodies/2)
-	if err := s.bodies.Acquire(r.Context(), weight); err != nil {
-		return nil, err
-	}
-	return func() { s.bodies.Release(weight) }, nil
 }
 
 // writeError writes an error in the format of Docker's server.

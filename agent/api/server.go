@@ -22,7 +22,6 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/handover"
@@ -40,12 +39,6 @@ import (
 const (
 	MaxVersion = api.DefaultVersion
 	MinVersion = api.MinSupportedAPIVersion
-)
-
-// Limits of the bodies of requests about the swarm.
-const (
-	maxSwarmBody = 4 << 20  // a raft entry holds 1.5 MiB, which base64 and JSON enlarge
-	maxBodies    = 32 << 20 // of all such requests together
 )
 
 // Config configures a Server. Socket, Node and Engine must be set.
@@ -161,7 +154,7 @@ type Server struct {
 	active      sync.WaitGroup
 	// listening is closed when the socket takes connections.
 	listening chan struct{}
-	bodies    *semaphore.Weighted // bytes
+	bodies    bodyRoom
 	// deployerRoutes are the routes that deployers may use.
 	deployerRoutes []deployerRoute
 }
@@ -204,7 +197,7 @@ func New(cfg Config) (*Server, error) {
 		engine:    newEngine(cfg.Engine, log),
 		servers:   listen.NewServers(cfg.Sockets, log),
 		listening: make(chan struct{}),
-		bodies:    semaphore.NewWeighted(maxBodies),
+		bodies:    newBodyRoom(),
 	}
 	s.backend = &control.Backend{
 		Node:         cfg.Node,

@@ -54,11 +54,11 @@ func TestRouting(t *testing.T) {
 			t.Errorf("%s %s: headers %v", tt.method, tt.path, h)
 		}
 	}
-	code, _, text := raw(t, socketOf(c), "POST", "/services/create", `{"Name":"`+strings.Repeat("x", maxSwarmBody)+`"}`)
+	code, _, text := raw(t, socketOf(c), "POST", "/services/create", `{"Name":"`+strings.Repeat("x", maxBody)+`"}`)
 	if code != 400 || !strings.Contains(text, "larger than") {
 		t.Errorf("huge body: %d %.80s", code, text)
 	}
-	code, _, text = raw(t, socketOf(c), "POST", "/networks/create", `{"Name":"`+strings.Repeat("x", maxSwarmBody)+`"}`)
+	code, _, text = raw(t, socketOf(c), "POST", "/networks/create", `{"Name":"`+strings.Repeat("x", maxBody)+`"}`)
 	if code != 400 || !strings.Contains(text, "larger than") {
 		t.Errorf("huge network: %d %.80s", code, text)
 	}

@@ -184,7 +184,7 @@ func (s *Server) proxyTaskEngine(
 	case "containers":
 		rest = slices.Concat([]string{"containers", id}, rest[2:])
 		if spec := s.cfg.Node.Assignments().Tasks[task].Spec; rest[2] == "exec" && state.HasSecretVariables(&spec) {
-			if err := execWithSecrets(w, r); err != nil {
+			if err := execWithSecrets(r); err != nil {
 				return err
 			}
 		}

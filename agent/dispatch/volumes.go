@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,7 +33,7 @@ func (d *Dispatcher) Volumes(ctx context.Context, nodeID string, req state.Volum
 	case len(text) > maxVolumeAnswer:
 		return out, fmt.Errorf("node %s says more than %d bytes about its volumes", nodeID, maxVolumeAnswer)
 	}
-	if err := json.Unmarshal(text, &out); err != nil {
+	if err := jsonbody.Unmarshal(text, &out); err != nil {
 		return out, fmt.Errorf("node %s: decode its answer: %w", nodeID, err)
 	}
 	return out, nil

@@ -63,7 +63,7 @@ func (cs *containers) idOf(ctx context.Context, taskID string) (string, error) {
 		return "", err
 	}
 	for _, c := range list {
-		if _, ok := c.Labels[state.LabelSandbox]; !ok {
+		if c.Labels[state.LabelSandbox] == "" {
 			return c.ID, nil
 		}
 	}

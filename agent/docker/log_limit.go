@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"github.com/docker/docker/api/types/container"
 
@@ -29,6 +30,12 @@ func unlimitedLog(c container.LogConfig, info Engine) bool {
 	isPodmanFile := info.Podman && (driver == "" || driver == podmanLogFile)
 	inFile := driver == "json-file" || isPodmanFile
 	return inFile && c.Config["max-size"] == ""
+}
+
+// isLocalLog reports whether a log is removed with its container. The leader has replaced a service's driver that is
+// not like that, but it does not know the engine's default.
+func isLocalLog(c container.LogConfig, info Engine) bool {
+	return c.Type != "" || slices.Contains([]string{"", "json-file", "local", "none"}, info.LoggingDriver)
 }
 
 // hasUnlimitedLog is unlimitedLog for a container that the engine has created.
@@ -62,6 +69,9 @@ func (c *controller) createWithLogLimit(
 	}
 	if info.Podman && host.LogConfig.Type == "" {
 		host.LogConfig.Type = podmanLogFile // its default may be the journal, which not all accounts can read
+	}
+	if c.task.Task.OneOff && !isLocalLog(host.LogConfig, info) {
+		host.LogConfig = container.LogConfig{Type: "json-file"} // an admin's command may print secrets
 	}
 	if !unlimitedLog(host.LogConfig, info) || (info.Podman && podmanLimitsLogs()) {
 		return create()

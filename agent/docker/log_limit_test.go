@@ -25,11 +25,13 @@ func TestLogLimit(t *testing.T) {
 		info     Engine
 		hasLimit bool // by the engine's configuration
 		asked    container.LogConfig
+		oneOff   bool
 		want     []string
 	}{
 		"Docker":                  {info: docker, want: []string{none, limit, limit}},
 		"Docker has a limit":      {info: docker, hasLimit: true, want: []string{none, none}},
 		"Docker has another log":  {info: journald, want: []string{none, none}},
+		"a command's output":      {info: journald, oneOff: true, want: []string{limit, limit}},
 		"Podman has a limit":      {info: podman, hasLimit: true, want: []string{file, file}},
 		"the service wants files": {info: journald, asked: logOf("json-file"), want: []string{limit, limit}},
 		"Podman": {info: podman,
@@ -63,7 +65,7 @@ func TestLogLimit(t *testing.T) {
 						size[0])
 				},
 			})
-			c := assemble(Config{Client: api}).controller(state.AssignedTask{})
+			c := assemble(Config{Client: api}).controller(state.AssignedTask{Task: state.Task{OneOff: tt.oneOff}})
 			for range 2 {
 				host := &container.HostConfig{LogConfig: tt.asked}
 				if _, err := c.createWithLogLimit(t.Context(), &container.Config{}, host, tt.info); err != nil {

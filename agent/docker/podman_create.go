@@ -21,18 +21,22 @@ import (
 // Podman's API accepts some settings of a container, and then drops or changes them. This file gives them a form that
 // it keeps.
 
-// createAdapted calls create, which creates a container from cfg and host. On Podman, it adapts those first.
+// createAdapted calls create, which creates a container from cfg and host. It first adapts those to the image,
+// and to Podman.
 func (c *controller) createAdapted(
 	ctx context.Context, cfg *container.Config, host *container.HostConfig, info Engine,
 	create func() (container.CreateResponse, error),
 ) (made container.CreateResponse, err error) {
+	image, err := c.engine.imageConfig(ctx, c.image.name)
+	if err != nil {
+		return made, wrap("read the image's settings", err)
+	}
+
+	blankOwnLabels(cfg.Labels, image.Labels)
 	if !info.Podman {
 		return create()
 	}
-	image, err := c.engine.imageConfig(ctx, c.image.name)
-	if err != nil {
-		return made, wrap("read the image's health check", err)
-	}
+
 	if err := setPodmanCheck(cfg, image.Healthcheck); err != nil {
 		return made, err
 	}

@@ -285,6 +285,7 @@ func TestIgnoredOptions(t *testing.T) {
 			_ = json.NewDecoder(r.Body).Decode(&last)
 			fmt.Fprint(w, `{"Id":"c"}`)
 		},
+		"GET images/": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
 		"POST containers/c/start": func(w http.ResponseWriter, _ *http.Request) {
 			if last.HostConfig.Sysctls["net.gone"] != "" {
 				http.Error(w, "set the sysctl net.gone: no such file or directory", http.StatusBadRequest)
@@ -295,6 +296,7 @@ func TestIgnoredOptions(t *testing.T) {
 	info := Engine{Info: system.Info{ID: BuiltinID, DefaultRuntime: gVisorRuntime}}
 	e.engine.setInfo(&info)
 	c := e.controller(state.AssignedTask{})
+	c.image.name = "image"
 	c.task.Task.LogDriver = &swarm.Driver{Options: map[string]string{"max-size": "1m", "path": "p"}}
 	c.task.Spec.ContainerSpec = &swarm.ContainerSpec{
 		Sysctls: map[string]string{"kernel.shmmax": "1", "net.gone": "1", "net.core.somaxconn": "1"},

@@ -127,7 +127,12 @@ func confineTrial(host *container.HostConfig, info Engine, memory int64) {
 	host.LogConfig = container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "1m"}}
 	host.OomScoreAdj = 1000
 	if info.MemoryLimit {
-		host.Memory, host.MemorySwap = memory, 0
+		if host.MemorySwap > 0 { // that limit includes the memory
+			host.MemorySwap += memory - host.Memory
+		} else {
+			host.MemorySwap = 0
+		}
+		host.Memory = memory
 	}
 	if info.CPUCfsQuota && host.NanoCPUs == 0 {
 		host.NanoCPUs = int64(max(info.NCPU, 1)) * 1e9 / 2

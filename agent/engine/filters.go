@@ -41,6 +41,9 @@ func checked(route router.Route, store *imageStore) httputils.APIFunc {
 	path := strings.TrimSuffix(route.Path(), "/")
 	known := strings.Fields(knownFilters[path])
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+		if err := limitBody(path, r); err != nil {
+			return err
+		}
 		if err := httputils.ParseForm(r); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package image
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,8 @@ import (
 
 	"github.com/docker/go-units"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
 
 // maxParts is how many layers one request asks for: its header has a limit.
@@ -83,7 +84,7 @@ func (x *Exchange) askOutline(
 	waiting := func(*source) { report(from.name + " prepares the image") }
 	path := fmt.Sprintf("%s%s?%s=%d", pathContents, id, paramOmit, omitted)
 	err := x.download(ctx, from, path, waiting, func(_ context.Context, src *source) error {
-		return json.NewDecoder(io.LimitReader(src, maxContents)).Decode(&c)
+		return jsonbody.Decode(src, maxContents, &c)
 	})
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -139,7 +140,7 @@ func ReadJSON(r *http.Request, v any) error {
 	if err != nil {
 		return fmt.Errorf("read request: %w", err)
 	}
-	if err := json.Unmarshal(body, v); err != nil {
+	if err := jsonbody.Unmarshal(body, v); err != nil {
 		return ErrBadRequest.With("%v", err)
 	}
 	return nil

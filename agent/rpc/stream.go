@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
 
 // Stream carries JSON messages in both directions over one HTTP/2 request. One goroutine may send while another one
@@ -119,7 +121,7 @@ func (s *Stream) Receive(v any) error {
 	if err != nil || len(message) == 0 {
 		return err
 	}
-	if err := json.Unmarshal(message, v); err != nil {
+	if err := jsonbody.Unmarshal(message, v); err != nil {
 		return fmt.Errorf("decode message: %w", err)
 	}
 	return nil

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -138,7 +138,7 @@ func respond(out *sender, input []byte, run func(Streams) error) {
 // manager, because the first one may have done it.
 func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	var a action
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&a); err != nil {
+	if err := jsonbody.Decode(r.Body, maxBody, &a); err != nil {
 		http.Error(w, "read the action: "+err.Error(), http.StatusBadRequest)
 		return
 	}

@@ -26,7 +26,8 @@ func TestActions(t *testing.T) {
 		`{"Do":"stack.deploy","Prune":true}`:                                    `<from-file>{ [] true false} .`,
 		`{"Do":"swarm.leave","Target":"a"}`:                                     `there is no action "swarm.leave"`,
 		`{"Do":"service.remove"}`:                                               `the action has no target`,
-		`{"Do":`:                                                                `read the action: unexpected EOF`,
+
+		`{"Do":`: `read the action: unexpected end of JSON input`,
 	} {
 		r, got := v.do("POST", "/api/action", body), ""
 		if r.StatusCode != 200 {

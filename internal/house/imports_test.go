@@ -154,6 +154,7 @@ internal/firewall:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
 internal/hostdevices:
 internal/house: raft/state
+internal/jsonbody:
 internal/lib:
 internal/logs:
 internal/oversize: raft/state
@@ -215,6 +216,7 @@ var leaves = map[string]string{
 	"internal/devices":               "",
 	"internal/egresslist":            "",
 	"internal/feature":               "",
+	"internal/jsonbody":              "",
 	"internal/lib":                   "",
 	"internal/logs":                  "",
 	"internal/portrange":             "",

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/database"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -153,10 +154,20 @@ func (d *Database) likelihood() (n int) {
 	return n
 }
 
+// TaskSpec returns the spec with which a service is rehearsed. It has the limits of the service's tasks, but no
+// networks, devices or hooks.
+func TaskSpec(service *state.Service) swarm.TaskSpec {
+	spec := service.Revision().Clone().Spec
+	spec.Networks = nil
+	for _, key := range []string{devices.Label, state.LabelPreStart, state.LabelPostStart, state.LabelPreStop} {
+		delete(spec.ContainerSpec.Labels, key)
+	}
+	return spec
+}
+
 // describe returns a slot of a service as a Database, whether or not it is one. Its spec still has all mounts.
 func (r *run) describe(s *state.VolumeSet, service *state.Service, slot int) Database {
-	spec := service.Clone().Spec.TaskTemplate
-	spec.Networks = nil
+	spec := TaskSpec(service)
 	d := Database{Set: s.ID, Contents: map[string]Content{}, subpaths: map[string]string{}, Task: state.AssignedTask{
 		Task: state.Task{ServiceID: service.ID, ServiceName: service.Spec.Name, Slot: slot},
 		Spec: spec, ServiceLabels: service.Spec.Labels, RegistryAuth: service.RegistryAuth,

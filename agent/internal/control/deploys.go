@@ -2,6 +2,7 @@ package control
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 	"strconv"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -51,10 +53,19 @@ func outcomeOf(d *state.Deploy) state.Outcome {
 
 // submitDeploy puts a deploy into the queue of its stack.
 func (r request) submitDeploy() (any, error) {
-	var req ownapi.DeployRequest
-	if err := httputils.ReadJSON(r.Request, &req); err != nil {
+	if err := httputils.CheckForJSON(r.Request); err != nil {
 		return nil, err
 	}
+	body, err := jsonbody.Hold(r.Request, ownapi.MaxDeployRequest) // httputils.ReadJSON would make two more copies
+	if err != nil {
+		return nil, err
+	}
+
+	var req ownapi.DeployRequest
+	if err := json.Unmarshal(body, &req); err != nil {
+		return nil, apierr.Invalid("invalid JSON: %w", err)
+	}
+
 	query := r.URL.Query()
 	by := submitter{
 		who: query.Get(ownapi.ParamUser), via: query.Get(ownapi.ParamVia), from: query.Get(ownapi.ParamAddr),

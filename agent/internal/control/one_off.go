@@ -158,7 +158,7 @@ func CheckViewer(t *state.Task) error {
 var localLogDrivers = []string{"", "json-file", "local", "k8s-file", "none"}
 
 // oneOffLogDriver returns the log driver for a one-off command. It is the service's driver, unless that would send the
-// output to a log collector: then it is the engine's default.
+// output to a log collector: then the node chooses a local one.
 func oneOffLogDriver(v state.View, ofService *swarm.Driver) *swarm.Driver {
 	if d := cmp.Or(ofService, v.Cluster().Spec.TaskDefaults.LogDriver); d != nil &&
 		!slices.Contains(localLogDrivers, d.Name) {

@@ -162,7 +162,7 @@ func (c *Collector) list(ctx context.Context) (all []listed, err error) {
 // sandboxes, one-off commands, and containers that were never started.
 func (c *Collector) logOf(summary container.Summary) (listed, bool) {
 	labels := summary.Labels
-	_, isSandbox := labels[state.LabelSandbox]
+	isSandbox := labels[state.LabelSandbox] != ""
 	isMine := labels[state.LabelSwarm] == c.cfg.SwarmID && labels[state.LabelNode] == c.cfg.NodeID
 	isTask := isMine && !isSandbox && labels[state.LabelTask] != ""
 	if !isTask || labels[state.LabelHook] == state.OneOffName || summary.State == container.StateCreated {

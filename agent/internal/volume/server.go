@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -60,7 +61,7 @@ func (n *Node) keepsFor(id, holder string, epoch uint64) bool {
 func (n *Node) serveLease(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(headerTimeout))
 	var q lease.Question
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxQuestion)).Decode(&q); err != nil {
+	if err := jsonbody.Decode(r.Body, maxQuestion, &q); err != nil {
 		reason.HTTPError(w, reason.FromError(err), http.StatusBadRequest)
 		return
 	}
@@ -89,9 +90,7 @@ func (n *Node) askKeeper(nodeID string) Ask {
 			return a, err
 		}
 		defer answer.Body.Close()
-		if body, err = io.ReadAll(io.LimitReader(answer.Body, maxQuestion)); err == nil {
-			err = json.Unmarshal(body, &a)
-		}
+		err = jsonbody.Decode(answer.Body, maxQuestion, &a)
 		return a, err
 	}
 }

@@ -13,9 +13,7 @@ import (
 
 	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
-	"github.com/docker/cli/cli/config"
 	"github.com/docker/docker/api/types/build"
-	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
@@ -138,7 +136,7 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 	options := build.ImageBuildOptions{
 		Tags: buildTags(s), Dockerfile: s.Dockerfile, Target: s.Target, NetworkMode: s.Network, Platform: s.Platform,
 		CacheFrom: s.CacheFrom, ExtraHosts: s.ExtraHosts, BuildArgs: s.Args, Labels: s.Labels, NoCache: s.NoCache,
-		PullParent: s.Pull, ShmSize: s.ShmSize, Ulimits: s.Ulimits, AuthConfigs: allLogins(p),
+		PullParent: s.Pull, ShmSize: s.ShmSize, Ulimits: s.Ulimits, AuthConfigs: loginsFor(p, s, c),
 		Memory: s.Memory, Remove: true, ForceRemove: true, Version: build.BuilderBuildKit, BuildID: b.ID,
 	}
 	if c == nil || !c.builtin {
@@ -182,17 +180,4 @@ func sendBuild(
 	}
 	defer answer.Body.Close()
 	return buildProgress(answer.Body, out)
-}
-
-// allLogins returns what `docker login` has saved. Only the engine knows which registries a Dockerfile needs.
-func allLogins(p *command.Program) map[string]registry.AuthConfig {
-	saved, err := config.LoadDefaultConfigFile(os.Stderr).GetAllCredentials()
-	if err != nil {
-		fmt.Fprintln(p.Err, "note: the build has no logins for registries:", err)
-	}
-	logins := map[string]registry.AuthConfig{}
-	for server, login := range saved {
-		logins[registryKey(server)] = registry.AuthConfig(login)
-	}
-	return logins
 }

@@ -40,17 +40,20 @@ type sources struct {
 	images []string
 	// open is set if there may be more: it downloads something, or could not be read.
 	open bool
+	// names are all images as they are written, also those with a digest. They are unknown if unreadable is set.
+	names      []string
+	unreadable bool
 }
 
 // readSources finds the sources of a Dockerfile. The engine reports any errors in it.
 func readSources(dockerfile []byte, b *compose.Build) (found sources) {
 	tree, err := parser.Parse(bytes.NewReader(dockerfile))
 	if err != nil {
-		return sources{open: true}
+		return sources{open: true, unreadable: true}
 	}
 	stages, globals, err := instructions.Parse(tree.AST, nil)
 	if err != nil {
-		return sources{open: true}
+		return sources{open: true, unreadable: true}
 	}
 	lexer, variables := shell.NewLex(tree.EscapeToken), []string{}
 	expand := func(word string) string {
@@ -105,6 +108,10 @@ func mayBeRemote(source string) bool { return isRemote(source) || strings.Contai
 
 // addImage adds a tag. A name with a digest means the same image everywhere.
 func (s *sources) addImage(name string) {
+	if name != "" {
+		s.names = append(s.names, name)
+	}
+
 	named, err := reference.ParseNormalizedNamed(name)
 	if _, pinned := named.(reference.Digested); err != nil || pinned {
 		return

@@ -22,7 +22,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,13 +31,13 @@ import (
 // cleanUpTimeout limits that removal.
 const cleanUpTimeout = time.Minute
 
-// commandLabels are the labels with state.LabelPrefix that matter to a one-off command. Sites, schedules, hooks and
-// replication do not.
-var commandLabels = []string{
-	state.LabelRuntime, state.LabelOwner, state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness,
-	state.LabelUpdateTimeout, state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
-	state.LabelVolumeBackup, devices.Label,
-}
+// servingLabels are the labels that mean nothing to a one-off command, or would make its service do something by
+// itself. It keeps all others, so that a new limit applies without a change here.
+var servingLabels = slices.Concat(state.CopyLabels(), []string{
+	state.LabelWeb, state.LabelProbe, state.LabelUpdateOrder, state.LabelUpdateSnapshot, state.LabelRebalance,
+	state.LabelSchedule, state.LabelManual, state.LabelRunTimeout,
+	state.LabelPreStart, state.LabelPostStart, state.LabelPreStop,
+})
 
 // Profiles implements service.Profiles with the Compose files.
 type Profiles struct {
@@ -188,8 +187,7 @@ func forCommands(spec swarm.ServiceSpec) swarm.ServiceSpec {
 		delete(spec.Labels, state.LabelVolumeBackup)
 	}
 	maps.DeleteFunc(spec.Labels, func(key, _ string) bool {
-		matters := slices.Contains(commandLabels, key) || strings.HasPrefix(key, state.LabelMountBackup)
-		return strings.HasPrefix(key, state.LabelPrefix) && !matters
+		return slices.Contains(servingLabels, key) || strings.HasPrefix(key, state.LabelPublish)
 	})
 	delete(spec.TaskTemplate.ContainerSpec.Labels, state.LabelPreStart)
 	spec.Labels[state.LabelTemporary] = "true"

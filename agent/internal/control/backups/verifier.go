@@ -121,6 +121,7 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 
 // startSomewhere starts a database on the first node that can. It asks only the nodes that are trusted with the
 // service's data and secrets already: the keepers if they may take over, and last the holder, which serves clients.
+// The service's constraints apply.
 func (f *Verifier) startSomewhere(
 	ctx context.Context, v state.View, d rehearsal.Database, fill rehearsal.Fill,
 ) rehearsal.Outcome {
@@ -131,11 +132,18 @@ func (f *Verifier) startSomewhere(
 		}
 		nodes = append(nodes, s.Holder)
 	}
+
+	isAllowed := sched.Placeable(d.Task.Spec.Placement)
 	for _, id := range nodes {
 		n := v.Node(id)
 		if n == nil || n.Status.State != swarm.NodeStateReady || n.Spec.Availability == swarm.NodeAvailabilityDrain {
 			continue
 		}
+		if !isAllowed(n) {
+			reasons = append(reasons, "its constraints exclude "+n.Name())
+			continue
+		}
+
 		outcome := f.Start(ctx, id, d, fill)
 		if outcome.Declined == "" {
 			outcome.Node = n.Name()

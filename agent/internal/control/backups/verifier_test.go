@@ -93,6 +93,28 @@ func TestWhereDatabasesStart(t *testing.T) {
 	}
 }
 
+func TestDatabaseStartsWithinItsConstraints(t *testing.T) {
+	ready := swarm.NodeStatus{State: swarm.NodeStateReady}
+	v := state.New().View().With([]state.Object{
+		&state.Node{ID: "holder", Status: ready}, &state.Node{ID: "keeper", Status: ready},
+		&state.VolumeSet{ID: "set", Holder: "holder", Keepers: []string{"keeper"},
+			Policy: state.CopyPolicy{Failover: time.Minute}},
+	})
+	d := rehearsal.Database{Set: "set"}
+	d.Task.Spec.Placement = &swarm.Placement{Constraints: []string{"node.id!=keeper"}}
+
+	var asked []string
+	var f Verifier
+	f.Start = func(_ context.Context, id string, _ rehearsal.Database, _ rehearsal.Fill) rehearsal.Outcome {
+		asked = append(asked, id)
+		return rehearsal.Outcome{}
+	}
+	f.startSomewhere(t.Context(), v, d, nil)
+	if want := []string{"holder"}; !slices.Equal(asked, want) {
+		t.Errorf("asked %v, want %v", asked, want)
+	}
+}
+
 func TestRehearsalIsDueAfterAJumpOfTheClock(t *testing.T) {
 	now := time.Now()
 	for ahead, want := range map[time.Duration]bool{0: true, week: false, 15 * week: true} {

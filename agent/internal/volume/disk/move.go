@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -259,7 +260,7 @@ func (d *Disk) receive(ctx context.Context, conn net.Conn, tag string, names []s
 	var volumes []Volume
 	line, err := r.ReadSlice('\n')
 	if err == nil {
-		err = json.Unmarshal(line, &volumes)
+		err = jsonbody.Unmarshal(line, &volumes)
 	}
 	if err != nil {
 		return reason.Errorf("read which volumes come: %w", err)

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
 	"strings"
 	"sync"
@@ -24,6 +25,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/go-units"
 
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/rehearsal"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -35,6 +37,8 @@ const (
 	minMemory, spareMemory = 256 << 20, 256 << 20
 	// A tenth of the disk stays free, but at most maxSpareDisk. That is twice what snapshots leave free.
 	maxSpareDisk = 4 << 30
+	// maxDescription limits a rehearsal.Database, with its secrets and configs, in bytes of JSON.
+	maxDescription = 64 << 20
 
 	pollEvery  = 500 * time.Millisecond
 	retryEvery = 5 * time.Second
@@ -89,12 +93,15 @@ func New(cfg Config) *Starter { return &Starter{cfg: cfg} }
 // Serve answers ownapi.PathNodeRehearse. The body is a line with a rehearsal.Database, and then a pass over its
 // volumes.
 func (s *Starter) Serve(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
-	body := bufio.NewReader(r.Body)
+	limited := &io.LimitedReader{R: r.Body, N: maxDescription}
+	body := bufio.NewReader(limited)
 	line, err := body.ReadBytes('\n')
 	var d rehearsal.Database
-	if err := cmp.Or(err, json.Unmarshal(line, &d)); err != nil {
+	if err := cmp.Or(err, jsonbody.Unmarshal(line, &d)); err != nil {
 		return fmt.Errorf("read the database's description: %w", err)
 	}
+	limited.N = math.MaxInt64 // the disk limits the files
+
 	// Only after the end of the body does ctx end with the connection.
 	outcome := s.Start(ctx, d, func(sink snapshot.Sink) error {
 		if err := snapshot.Decode(body, sink); err != nil {
