@@ -90,7 +90,11 @@ func (m nodeMeter) describe(r *stats.Report) {
 		Size: uint64(budget.Size), Used: uint64(budget.Used), Refusals: budget.Refusals, Refusing: budget.Refusing,
 	}
 	for _, s := range budget.Shortages {
-		r.Shortages = append(r.Shortages, ownapi.Shortage{Service: s.Service, Cause: string(s.Cause), Count: s.Count})
+		shortage := ownapi.Shortage{Service: s.Service, Cause: string(s.Cause), Count: s.Count}
+		if s.Destination.IsValid() {
+			shortage.Destination = s.Destination.String()
+		}
+		r.Shortages = append(r.Shortages, shortage)
 	}
 	paths := m.plane.Paths()
 	for id, n := range m.plane.Assignments.Get().Nodes {

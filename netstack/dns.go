@@ -210,7 +210,11 @@ func (v *dnsView) Reaches(a netip.Addr) bool {
 func (p *proxy) dialUpstream(ctx context.Context, network string, to netip.AddrPort, overlay bool) (net.Conn, error) {
 	gateway := gatewayFor(p.tables(), to.Addr())
 	if !overlay || !gateway.IsValid() {
-		return p.outside.DialContext(ctx, network, to)
+		c, err := p.outside.DialContext(ctx, network, to)
+		if lacksPort(err) {
+			p.budget.LackPort("", to) // equal queries of several services are sent once
+		}
+		return c, err
 	}
 	p.awaitTakeover()
 	r := p.live.Load()

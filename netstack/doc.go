@@ -13,8 +13,9 @@
 //
 // A client of a published port is accepted on the host, and the proxy chooses a task. If the task is on another node, a
 // stream through the mesh carries the connection there; UDP travels as datagrams instead. The stack then dials the task
-// from the client's own address, and only after that is the client served. Sites and host-mode ports use a kernel
-// socket in the task's namespace instead, if the task is on this node and allows it.
+// from the client's own address, or from a reserved one that stands in for it, and only after that is the client
+// served. Sites and host-mode ports use a kernel socket in the task's namespace instead, if the task is on this node
+// and allows it.
 //
 // Published ports reach tasks through the ingress network, which also carries the egress of tasks that have no other
 // network. It is attached last and holds the default route, because a reply to the client's real address must leave on
@@ -23,7 +24,8 @@
 //	the route of a packet  fabric.go, tables.go; link*.go; mesh_port.go
 //	VIPs                   fabric_vip.go, flow*.go
 //	published ports        publish_listen.go opens them; publish_pick.go balances; publish_tcp.go, publish_udp.go;
-//	                       publish_peer*.go: between nodes; udp_flows.go: when a UDP client is forgotten
+//	                       publish_peer*.go: between nodes; udp_flows.go: when a UDP client is forgotten;
+//	                       publish_source.go: the address that a task sees
 //	kernel sockets         kernel_dial.go, kernel_*.go: sites and host-mode ports bypass the stack
 //	egress                 egress*.go; egress_list.go: a service's list; uplink.go: machines with only IPv6
 //	the gVisor stack       stack*.go; proxy.go; splice.go copies between connections; keepalive.go: dead peers

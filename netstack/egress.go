@@ -55,7 +55,7 @@ const (
 type egress struct {
 	ip      *ipStack
 	tables  func() *tables
-	outside Egress
+	outside *portShares
 	run     *proxyRun
 
 	tcp      *tcp.Forwarder
@@ -74,7 +74,7 @@ type egressFlow struct {
 
 func newEgress(run *proxyRun) *egress {
 	e := &egress{
-		ip: run.ip, tables: run.proxy.tables, outside: run.proxy.outside, run: run,
+		ip: run.ip, tables: run.proxy.tables, outside: newPortShares(run.proxy.outside), run: run,
 		attempts: newAttempts(attemptLimits{maxDestinationAttempts, maxTaskAttempts, maxAttempts}),
 		udp:      newEgressUDP(run),
 	}

@@ -27,6 +27,7 @@ func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last
 		v.site = t.siteServer(src, dst)
 	}
 	leaves := mayLeave(t, src, dst.Addr()) && e.mayLeaveIPv6Only(src, dst.Addr())
+	leaves = leaves && !e.run.proxy.standIns.has(dst.Addr())
 	filter, attached := e.run.proxy.filterOf(src)
 	if !attached || (!leaves && v.site == nil) {
 		return verdict{closed: true}

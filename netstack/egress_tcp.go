@@ -76,15 +76,26 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 		e.attempts.release(id)
 		return
 	}
-	in, out, err := e.open(r, dst)
+	c, closed, err := e.open(r, claim, dst)
 	e.attempts.release(id)
 	if err != nil {
-		e.run.proxy.metrics.egress.WithLabelValues("tcp", "failed").Inc()
+		e.countFailure("tcp", claim.Service, dst, err)
 		e.run.release(claim)
 		return
 	}
 	e.run.proxy.metrics.egress.WithLabelValues("tcp", "ok").Inc()
-	e.splice(flow, &taskConn{client: out, task: in, claim: claim})
+	e.splice(flow, c, closed)
+}
+
+// countFailure counts a socket of the host that could not be opened. A UDP socket has no destination.
+func (e *egress) countFailure(protocol, service string, to netip.AddrPort, err error) {
+	result := "failed"
+	if errors.Is(err, errNoSourcePort) {
+		result = "limit"
+		e.run.proxy.budget.LackPort(service, to)
+	}
+
+	e.run.proxy.metrics.egress.WithLabelValues(protocol, result).Inc()
 }
 
 // claimOf returns the claim for a socket of the host that stands for one of a task.
@@ -93,12 +104,16 @@ func (e *egress) claimOf(task netip.Addr, bytes int64) budget.Claim {
 	return budget.Claim{Service: service, Client: ipv6only.Origin(task), Bytes: bytes, Files: 1, Preferred: true}
 }
 
-// open dials the destination, and then accepts the task's connection.
-func (e *egress) open(r *tcp.ForwarderRequest, dst netip.AddrPort) (in, out duplex, err error) {
-	out, err = e.dial(r.ID(), dst)
+// open dials the destination, and then accepts the task's connection. closed is that of portShares.dial.
+func (e *egress) open(
+	r *tcp.ForwarderRequest, claim budget.Claim, dst netip.AddrPort,
+) (c *taskConn, closed func(), err error) {
+	out, closed, err := e.dial(r.ID(), claim.Service, dst)
 	if err != nil {
-		// If the destination did not answer, the task gets no answer either. Its next SYN is a new attempt.
-		silent := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ETIMEDOUT)
+		// If the destination did not answer, or was not even asked, the task gets no answer either, as behind the
+		// kernel's NAT. Its next SYN is a new attempt.
+		unanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ETIMEDOUT)
+		silent := unanswered || errors.Is(err, errNoSourcePort)
 		r.Complete(!silent)
 		return nil, nil, err
 	}
@@ -107,30 +122,32 @@ func (e *egress) open(r *tcp.ForwarderRequest, dst netip.AddrPort) (in, out dupl
 	r.Complete(refused != nil)
 	if refused != nil {
 		out.abort()
+		closed()
 		return nil, nil, fmt.Errorf("accept the task's connection: %s", refused)
 	}
 	setKeepalive(ep)
-	return newStackConn(e.ip.buffers, wq, ep).withLocalTask(), out, nil
+	in := newStackConn(e.ip.buffers, wq, ep).withLocalTask()
+	return &taskConn{client: out, task: in, claim: claim}, closed, nil
 }
 
 // dial connects to the destination of an attempt. If another attempt displaces it, its time has run out early.
-func (e *egress) dial(id stack.TransportEndpointID, dst netip.AddrPort) (duplex, error) {
+func (e *egress) dial(id stack.TransportEndpointID, service string, dst netip.AddrPort) (duplex, func(), error) {
 	ctx, cancel := context.WithTimeout(e.run.ctx, egressDialTimeout)
 	defer cancel()
 	e.attempts.beginDial(id, cancel)
-	c, err := e.outside.DialContext(ctx, "tcp", dst)
+	c, closed, err := e.outside.dial(ctx, service, dst)
 	if e.attempts.endDial(id) {
-		task, _ := idAddrs(id)
-		e.run.proxy.budget.Drop(e.tables().serviceOf(task.Addr()), budget.Attempts, 1)
+		e.run.proxy.budget.Drop(service, budget.Attempts, 1)
 		if err == nil {
 			duplexOf(c).abort()
+			closed()
 		}
-		return nil, context.DeadlineExceeded
+		return nil, nil, context.DeadlineExceeded
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return duplexOf(c), nil
+	return duplexOf(c), closed, nil
 }
 
 // track is flows.add for a connection whose list may have changed while it was being opened.
@@ -143,11 +160,12 @@ func (e *egress) track(f egressFlow, cut, drain func()) (remove func(), ok bool)
 	return remove, ok
 }
 
-// splice joins a task's connection with that to the outside until both have ended.
-func (e *egress) splice(flow egressFlow, c *taskConn) {
+// splice joins a task's connection with that to the outside until both have ended, and then calls closed.
+func (e *egress) splice(flow egressFlow, c *taskConn, closed func()) {
 	remove, ok := e.track(flow, c.cut, c.drain)
 	if !ok {
 		c.discard(e.run)
+		closed()
 		return
 	}
 	gauge := e.run.proxy.metrics.conns.WithLabelValues("egress")
@@ -156,6 +174,7 @@ func (e *egress) splice(flow egressFlow, c *taskConn) {
 		skipTimeWait(c.task)
 		gauge.Dec()
 		remove()
+		closed()
 	})
 }
 

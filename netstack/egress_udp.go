@@ -63,7 +63,8 @@ func (m *udpMapping) close() {
 
 // newEgressUDP returns a table that leaves half of the host's ephemeral ports to other programs.
 func newEgressUDP(run *proxyRun) *egressUDP {
-	flows := newUDPFlows[netip.AddrPort, *udpMapping](run.proxy.budget, taskUDPShare, ephemeralPorts()/2)
+	ports, _ := ephemeralPorts()
+	flows := newUDPFlows[netip.AddrPort, *udpMapping](run.proxy.budget, taskUDPShare, ports.size()/2)
 	flows.evicted = run.proxy.metrics.evictionsOf("egress")
 	return &egressUDP{run: run, udpFlows: flows}
 }
@@ -123,7 +124,7 @@ func (u *egressUDP) of(task netip.AddrPort) *udpMapping {
 	out, err := u.open(task.Addr())
 	if err != nil {
 		u.release(claim)
-		result.WithLabelValues("udp", "failed").Inc()
+		u.run.egress.countFailure("udp", claim.Service, netip.AddrPort{}, asPortError(err))
 		return nil
 	}
 	m = &udpMapping{task: task, claim: claim, out: out, held: &u.held, peers: make(map[netip.Addr]udpPeer)}

@@ -85,11 +85,11 @@ func (f *fabric) fromLink(l *Link, p *pkt) {
 		f.drop(dropMalformed)
 		return
 	}
+	t := f.tables()
 	if !l.owns(packet.Src(p.IP)) {
-		f.drop(dropSource)
+		f.dropUnlessAnswer(l, t, p, &h, dropSource)
 		return
 	}
-	t := f.tables()
 	net := l.network(t)
 	if net == nil {
 		f.drop(dropNoNetwork)
@@ -121,7 +121,7 @@ func (f *fabric) fromLink(l *Link, p *pkt) {
 		}
 		return
 	}
-	f.toOutside(t, net, dst, p)
+	f.toOutside(l, t, net, p, &h)
 }
 
 // toTask delivers a packet to a task of this node in the same network. It translates what comes from the backend of a
@@ -152,8 +152,8 @@ func (f *fabric) toPeer(l *Link, t *tables, net *network, e endpoint, p *pkt, h 
 
 // toOutside hands a packet that leaves its network to the stack. The address of a task in another network means a
 // machine outside, too: the stack connects to it as the host, never through the fabric.
-func (f *fabric) toOutside(t *tables, net *network, dst netip.Addr, p *pkt) {
-	switch {
+func (f *fabric) toOutside(l *Link, t *tables, net *network, p *pkt, h *packet.Info) {
+	switch dst := packet.Dst(p.IP); {
 	case t.networkOf(dst) == net:
 		f.drop(dropNoRoute)
 	case dst == t.Self:
@@ -161,10 +161,20 @@ func (f *fabric) toOutside(t *tables, net *network, dst netip.Addr, p *pkt) {
 	case !isRoutable(dst):
 		f.drop(dropNotRoutable)
 	case net.Internal:
-		f.drop(dropInternal)
+		f.dropUnlessAnswer(l, t, p, h, dropInternal)
 	default:
 		f.toStack(&p.Packet)
 	}
+}
+
+// dropUnlessAnswer drops a packet that may not leave its network, unless it answers a client of a published port.
+func (f *fabric) dropUnlessAnswer(l *Link, t *tables, p *pkt, h *packet.Info, why dropReason) {
+	if l.answersFromFallback(t, p.IP, h) {
+		f.toStack(&p.Packet)
+		return
+	}
+
+	f.drop(why)
 }
 
 var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})

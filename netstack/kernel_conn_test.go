@@ -19,6 +19,7 @@ import (
 func TestNearPaths(t *testing.T) {
 	inNamespace(t, func(t *testing.T) {
 		onBothPaths(t, "addresses", nearAddresses)
+		onBothPaths(t, "stand-in", nearStandIn)
 		onBothPaths(t, "transfer and counters", nearTransfer)
 		onBothPaths(t, "refusal", nearRefusal)
 		onBothPaths(t, "answer before a reset", nearAnswerBeforeReset)

@@ -44,13 +44,13 @@ func (p *publisher) dialNear(ctx context.Context, client, task netip.AddrPort) (
 	return viaStack, nil
 }
 
-// dial connects to a task from the address that sourceFor gives the client.
+// dial connects to a task from the address that streamSource gives the client.
 //
 // Loopback answers a SYN within the call. If there is no answer, the task's backlog is full, or it has a connection
 // with the same ports through its link. So each further attempt has a new socket, and a port that the kernel chooses.
 func (k *kernelConns) dial(ctx context.Context, client, task netip.AddrPort) (*kernelConn, error) {
 	t := k.proxy.tables()
-	l, src := k.proxy.link(task.Addr()), sourceFor(t, client, task.Addr())
+	l, src := k.proxy.link(task.Addr()), k.proxy.streamSource(client, task.Addr())
 	if l == nil || !src.Addr().IsValid() || !l.takesKernelConns(t) {
 		return nil, errNoKernelPath
 	}

@@ -39,6 +39,7 @@ type proxy struct {
 	limits    dialLimits
 	metrics   *proxyMetrics
 	pairs     pairTable // of published ports
+	standIns  standInSet
 	resolvers *dns.ResolvConf
 	forwarder *dns.Forwarder
 

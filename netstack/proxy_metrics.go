@@ -65,7 +65,7 @@ func countRefusals(reg prometheus.Registerer, b *budget.Account) {
 		promauto.With(reg).NewCounterFunc(prometheus.CounterOpts{
 			Name: "meshswarm_netstack_shortages_total",
 			Help: "Refusals and drops for lack of room, by cause: memory, files, client, udp-flows, udp-burst, " +
-				"attempts.",
+				"attempts, ports.",
 			ConstLabels: prometheus.Labels{"cause": string(cause)},
 		}, func() float64 { return float64(b.Total(cause)) })
 	}

@@ -33,7 +33,7 @@ func TestEgressStopsBeforeHandshake(t *testing.T) {
 		pauseIn func(e *egress, pause func())
 	}{
 		"outside": {"203.0.113.9:80", func(e *egress, pause func()) {
-			e.outside = pausedEgress{Egress: e.outside, pause: pause}
+			e.outside = newPortShares(pausedEgress{Egress: e.outside.outside, pause: pause})
 		}},
 		"site": {"10.1.0.1:443", func(e *egress, pause func()) {
 			var calls atomic.Int32

@@ -137,14 +137,3 @@ func (l *avoidList) has(b PortBackend) bool {
 	}
 	return b.Node.IsValid() && now.Before(l.until[b.Node])
 }
-
-// sourceFor returns the address that a task sees as its client. It is the client's own if the task's reply to that
-// comes back here. Otherwise it is the gateway of the task's network: for addresses of the host itself (loopback,
-// link-local), of the other IP version, or that an overlay network also uses.
-func sourceFor(t *tables, client netip.AddrPort, task netip.Addr) netip.AddrPort {
-	a := client.Addr().Unmap()
-	if a.IsValid() && a.Is4() == task.Is4() && isOutside(t, a) {
-		return netip.AddrPortFrom(a, client.Port())
-	}
-	return netip.AddrPortFrom(gatewayFor(t, task), 0)
-}

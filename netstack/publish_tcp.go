@@ -213,9 +213,9 @@ func (p *publisher) dial(ctx context.Context, b PortBackend, client caller, task
 func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (*stackConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.run.proxy.limits.task)
 	defer cancel()
-	src := sourceFor(p.run.proxy.tables(), client, task.Addr())
+	src := p.run.proxy.streamSource(client, task.Addr())
 	if !src.Addr().IsValid() {
-		return nil, fmt.Errorf("dial task %s: its network has no gateway", task)
+		return nil, fmt.Errorf("dial task %s: its network has no address for the client", task)
 	}
 	if l := p.run.proxy.link(task.Addr()); l != nil {
 		end, err := l.handshakes.begin(ctx, task.Port(), p.run.proxy.limits.task/2) // the rest is for the handshake
@@ -226,9 +226,8 @@ func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (
 	}
 	c, err := p.run.ip.dialTCP(ctx, src, task)
 	if t := p.run.proxy.tables(); errors.Is(err, errRefused) && t.Fallbacks[task.Addr()].IsValid() {
-		// The task would answer the client's own address through another network.
 		other := netip.AddrPortFrom(t.Fallbacks[task.Addr()], task.Port())
-		c, err = p.run.ip.dialTCP(ctx, sourceFor(t, noClient, other.Addr()), other)
+		c, err = p.run.ip.dialTCP(ctx, p.run.proxy.streamSource(client, other.Addr()), other)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("dial task %s: %w", task, err)

@@ -138,10 +138,10 @@ func TestPublishClientAddress(t *testing.T) {
 		{"real", "203.0.113.7:5555", "203.0.113.7:5555"},
 		{"mapped", "[::ffff:203.0.113.8]:5555", "203.0.113.8:5555"},
 		{"loopback", "127.0.0.1:5555", "10.1.0.1:"},
-		{"overlapping", "10.1.0.77:5555", "10.1.0.1:"},
-		{"mesh", "100.127.0.9:5555", "10.1.0.1:"},
-		{"other family", "[2001:db8::1]:5555", "10.1.0.1:"},
-		{"link-local", "[fe80::1%eth0]:5555", "10.1.0.1:"},
+		{"overlapping", "10.1.0.77:5555", standInOf(n1, "10.1.0.77").String() + ":"},
+		{"mesh", "100.127.0.9:5555", standInOf(n1, "100.127.0.9").String() + ":"},
+		{"other family", "[2001:db8::1]:5555", standInOf(n1, "2001:db8::").String() + ":"},
+		{"link-local", "[fe80::1%eth0]:5555", standInOf(n1, "fe80::").String() + ":"},
 	}
 	for _, tt := range tests {
 		for _, b := range []PortBackend{{Addr: t1.addr}, backend(t2, n2)} {
@@ -181,7 +181,7 @@ func TestPublishClientAddressIPv6(t *testing.T) {
 		{"listens", "[2001:db8::1]:5555", there, "fd01::11", "[2001:db8::1]:5555"},
 		{"loopback", "[::1]:5555", there, "10.1.0.11", "10.1.0.1:"},
 		{"IPv4", "203.0.113.7:5555", there, "10.1.0.11", "203.0.113.7:5555"},
-		{"does not listen", "[2001:db8::1]:5555", here, "10.1.0.10", "10.1.0.1:"},
+		{"does not listen", "[2001:db8::1]:5555", here, "10.1.0.10", standInOf(n1, "2001:db8::").String() + ":"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c, err := p.dialAny(t.Context(), tt.to, caller{addr: netip.MustParseAddrPort(tt.client)}, 80)

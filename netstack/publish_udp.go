@@ -24,6 +24,10 @@ type udpClient struct {
 // anywhere leaves out the host's address.
 func (c udpClient) anywhere() udpClient { return udpClient{port: c.port, client: c.client} }
 
+// isForged reports whether an IPv6 packet has an IPv4-mapped source, such as ::ffff:127.0.0.1. Linux passes such
+// datagrams on, without the checks that it applies to IPv4 sources.
+func (c udpClient) isForged() bool { return c.client.Addr().Unmap().Is4() && c.local.Unmap().Is6() }
+
 // udpFlow joins a client with a backend until it times out or the backend is gone.
 type udpFlow struct {
 	id      uint32
@@ -178,6 +182,10 @@ func (p *publishedPort) forward(s *udpSocket, c udpClient, payload []byte) {
 }
 
 func (p *publishedPort) beginUDP(s *udpSocket, c udpClient) *udpFlow {
+	if c.isForged() {
+		return nil
+	}
+
 	pub, table := p.pub, p.table.Load()
 	result := pub.run.proxy.metrics.published
 	for _, b := range p.pick.order(table.serving, &pub.avoid) {
@@ -222,9 +230,9 @@ func (p *publisher) addUDP(f *udpFlow) bool {
 
 // openTaskUDP opens a socket of the stack, with the client's address, that is connected to a task of this node.
 func (p *publisher) openTaskUDP(client, task netip.AddrPort) (*stackPacketConn, error) {
-	src := sourceFor(p.run.proxy.tables(), client, task.Addr())
+	src := p.run.proxy.sourceFor(client, task.Addr())
 	if !src.Addr().IsValid() {
-		return nil, fmt.Errorf("dial task %s: its network has no gateway", task)
+		return nil, fmt.Errorf("dial task %s: its network has no address for the client", task)
 	}
 	return p.run.ip.dialUDP(src, task)
 }

@@ -127,7 +127,8 @@ func (ip *ipStack) dialUDP(src, dst netip.AddrPort) (*stackPacketConn, error) {
 // one.
 func (ip *ipStack) isFreeUDP(local, remote netip.AddrPort) bool {
 	t := Tuple{UDP: true, Local: local, Remote: remote}
-	if ip.udpReceiver(local, remote) != nil || ip.held.has(t) { // in this order: a port is held before it is closed
+	// The order matters, because a port is held before it is closed.
+	if ip.udpReceiver(local, remote) != nil || ip.held.has(heldAs(t)) {
 		return false
 	}
 	return ip.inUse == nil || !ip.inUse(t)

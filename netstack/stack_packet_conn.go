@@ -25,13 +25,23 @@ func newStackPacketConn(ip *ipStack, wq *waiter.Queue, ep tcpip.Endpoint, tuple 
 	return &stackPacketConn{UDPConn: gonet.NewUDPConn(wq, ep), ip: ip, ep: ep, wq: wq, tuple: tuple}
 }
 
-// closeFlow closes the socket of a client's flow. If the task sees that client as a gateway, only the port tells it
-// from other clients, so the port is held.
+// closeFlow closes the socket of a client's flow. If the task sees that client as a gateway or a stand-in, only the
+// port tells it from other clients, so the port is held.
 func (c *stackPacketConn) closeFlow(timer *udpTimer) {
-	if c.ip.has(c.tuple.Local.Addr()) {
-		c.ip.held.hold(c.tuple, timer)
+	if source := c.tuple.Local.Addr(); mayBeStandIn(source) || c.ip.has(source) {
+		c.ip.held.hold(heldAs(c.tuple), timer)
 	}
 	_ = c.Close()
+}
+
+// heldAs returns the key under which a flow's port is held. It is the same for all stand-ins, or datagrams with forged
+// senders could fill the node's memory.
+func heldAs(t Tuple) Tuple {
+	if mayBeStandIn(t.Local.Addr()) {
+		t.Local = netip.AddrPortFrom(netip.IPv4Unspecified(), t.Local.Port())
+	}
+
+	return t
 }
 
 // next waits for a datagram, and returns it in a chunk, which the caller puts back into chunks.

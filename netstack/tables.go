@@ -118,6 +118,9 @@ type tables struct {
 	sources   map[netip.Addr]*vip // by the addresses in VIP.Sources
 	gateways  map[netip.Addr]*network
 	subnets   []subnet
+
+	// fallbackOf is the reverse of Fallbacks.
+	fallbackOf map[netip.Addr]netip.Addr
 }
 
 // network is a compiled Network.
@@ -192,6 +195,12 @@ func compile(t *Tables) *tables {
 		c.addNetwork(n)
 	}
 	slices.SortStableFunc(c.subnets, func(a, b subnet) int { return b.prefix.Bits() - a.prefix.Bits() })
+
+	c.fallbackOf = make(map[netip.Addr]netip.Addr, len(t.Fallbacks))
+	for published, fallback := range t.Fallbacks {
+		c.fallbackOf[fallback] = published
+	}
+
 	return c
 }
 

@@ -154,9 +154,9 @@ func TestPortsOfEndedFlowsAreHeld(t *testing.T) {
 	n, task, _, _ := egressWorld(t)
 	r := n.proxy.live.Load()
 	stillActive := time.Now().Add(time.Hour).UnixNano() // however slow the test is
-	seenAsGateway := netip.MustParseAddrPort("[2001:db8::7]:5555")
+	seenAsStandIn := netip.MustParseAddrPort("[2001:db8::7]:5555")
 	toTask := func(t *testing.T) *stackPacketConn {
-		c, err := r.publish.openTaskUDP(seenAsGateway, netip.AddrPortFrom(task.addr, 80))
+		c, err := r.publish.openTaskUDP(seenAsStandIn, netip.AddrPortFrom(task.addr, 80))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,9 +1,7 @@
 package netstack
 
 import (
-	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -60,15 +58,4 @@ func (h *heldPorts[K]) expire(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.until, func(_ K, until time.Time) bool { return now.After(until) })
-}
-
-// ephemeralPorts returns the size of the host's range of ephemeral ports.
-func ephemeralPorts() int {
-	const usual = 60999 - 32768 + 1
-	var first, last int
-	text, _ := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
-	if _, err := fmt.Sscan(string(text), &first, &last); err != nil {
-		return usual
-	}
-	return last - first + 1
 }

@@ -29,6 +29,7 @@ type uplink struct {
 
 	lacksIPv4 atomic.Pointer[dated[bool]]
 	prefixes  atomic.Pointer[dated[ipv6only.NAT64]]
+	ports     atomic.Pointer[dated[portRange]] // the zero range if it is unknown
 	// wanted asks run for a lookup, so an idle node makes none. known is closed after the first.
 	wanted chan struct{}
 	known  chan struct{}

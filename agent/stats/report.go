@@ -151,6 +151,7 @@ func (r *Report) clip() {
 	r.Shortages = first(r.Shortages, maxReportShortages)
 	for i, s := range r.Shortages {
 		r.Shortages[i].Service, r.Shortages[i].Cause = line(s.Service), line(s.Cause)
+		r.Shortages[i].Destination = line(s.Destination)
 	}
 	r.EngineError = line(r.EngineError)
 	r.Disks = first(r.Disks, maxReportDisks)

@@ -1,5 +1,7 @@
 package conformance
 
+import "slices"
+
 // A socketCase is something that programs do with sockets. "The peer" is the other end of the task's socket.
 type socketCase struct {
 	name string
@@ -25,6 +27,10 @@ const (
 
 func exceptSites(p *path) bool { return !p.site }
 
+func isPort(p *path) bool { return slices.Contains(ports, p.name) }
+
+func isIPv4Port(p *path) bool { return isPort(p) && p.name != meshIPv6 }
+
 var cases = []socketCase{
 	{name: "The task closes its half", kernel: works, run: fromTask(halfClose)},
 	{name: "The peer closes its half", kernel: works, run: fromPeer(halfClose)},
@@ -43,6 +49,7 @@ var cases = []socketCase{
 	{name: "Keepalives to a dead peer", kernel: fails, run: fromTask(keepalivesToDead)},
 	{name: "Keepalives after a request to a dead peer", kernel: fails, run: fromTask(keepalivesAfterRequest)},
 	{name: "Keepalives to a peer that died half-closed", kernel: fails, run: fromTask(keepalivesAfterHalfClose)},
+	{name: "The peer's keepalives to a dead task", kernel: fails, run: fromTask(keepalivesToDeadTask)},
 	{name: "`TCP_USER_TIMEOUT` with a dead peer", kernel: timeout, run: fromTask(userTimeout)},
 	{name: "`SO_LINGER` with a dead peer", kernel: waits, run: fromTask(linger)},
 
@@ -50,9 +57,19 @@ var cases = []socketCase{
 	{name: "A client connects, sends and resets", kernel: arrives, run: sendAndReset, on: exceptSites},
 	{name: "The backlog is full for 14 s", kernel: allServed, run: fullBacklog, on: exceptSites, long: true},
 	{name: "The source of a TCP connection", kernel: kept, run: streamSource},
+	{name: "The source of TCP over IPv6", kernel: kept, run: through(entryIPv6, streamSource), on: isIPv4Port},
+	{
+		name: "The source of TCP from a task's subnet", kernel: kept, run: through(entryForOverlap, streamSource),
+		on: isIPv4Port,
+	},
 
 	{name: "Nothing listens on a UDP port", kernel: refused, run: noReceiver, on: exceptSites},
 	{name: "The source of a datagram", kernel: kept, run: datagramSource, on: exceptSites},
+	{name: "The source of UDP over IPv6", kernel: kept, run: through(entryIPv6, datagramSource), on: isIPv4Port},
+	{
+		name: "The source of UDP from a task's subnet", kernel: kept, run: through(entryForOverlap, datagramSource),
+		on: isIPv4Port,
+	},
 	{name: "Datagrams of 0 to 65,000 bytes", kernel: arrives, run: usualSizes, on: exceptSites},
 	{name: "A datagram of 65,507 bytes", kernel: arrives, run: largestSize, on: exceptSites},
 	{name: "`UDP_SEGMENT`", kernel: arrives, run: segmentation, on: exceptSites},

@@ -54,6 +54,18 @@ func keepalivesToDead(_ *trial, task, peer stream) outcome {
 	return awaitFailure(task)
 }
 
+func keepalivesToDeadTask(tr *trial, task, peer stream) outcome {
+	task.die()
+	peer.keepAlive(fewProbes)
+
+	_, err := peer.readRest(briefWait + tr.patience(silence)) // the probes themselves take briefWait
+	if end := endOf(err); end != timeout && end != reset {
+		return end
+	}
+
+	return fails
+}
+
 // keepalivesAfterRequest has the settings of a database client. The kernel sends no probes while the request is
 // unacknowledged, so it needs the user timeout. Behind a node that acknowledges the request, the probes have to work.
 func keepalivesAfterRequest(_ *trial, task, peer stream) outcome {

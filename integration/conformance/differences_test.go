@@ -43,6 +43,12 @@ var differences = []difference{
 		harmless: "All other data arrives. Many firewalls also drop the urgent flag, and RFC 6093 advises against it.",
 	},
 	{
+		cases: []string{"The peer's keepalives to a dead task"},
+		paths: proxied, outcomes: []outcome{silence},
+		needsPrivileges: "The machine's kernel answers the peer's probes. The node's own probes find the dead task " +
+			"after about 10 minutes. A task that exits closes its connections at once.",
+	},
+	{
 		cases: []string{"`TCP_USER_TIMEOUT` with a dead peer"},
 		paths: proxied, outcomes: []outcome{silence},
 		needsPrivileges: "The node acknowledges the task's data, because it cannot forward the packets themselves. " +
@@ -71,9 +77,17 @@ var differences = []difference{
 	},
 	{
 		cases: []string{"The source of a TCP connection", "The source of a datagram"},
-		paths: []string{meshIPv6}, outcomes: []outcome{otherAddress},
-		harmless: "A task without IPv6 sees its gateway, as with Docker's proxy. For TCP, you can " +
-			"[give the ingress network IPv6](networks.md#ipv6-client-addresses).",
+		paths: []string{meshIPv6}, outcomes: []outcome{standIn},
+		harmless: "The task cannot answer the client's own address. It sees a " +
+			"[reserved address](networks.md#client-addresses) for each client, which is in none of its subnets.",
+	},
+	{
+		cases: []string{
+			"The source of TCP over IPv6", "The source of UDP over IPv6",
+			"The source of TCP from a task's subnet", "The source of UDP from a task's subnet",
+		},
+		paths: []string{meshNear, meshFar, hostMode}, outcomes: []outcome{standIn},
+		harmless: "The same.",
 	},
 	{
 		cases: []string{"The source of a TCP connection", "The source of a datagram"},

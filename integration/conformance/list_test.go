@@ -89,6 +89,7 @@ func TestListRefusesFaults(t *testing.T) {
 		"the wrong socket":     func(d *difference) { d.outcomes = []outcome{timeout, wrongSocket} },
 		"a cut transfer":       func(d *difference) { d.outcomes = []outcome{looksComplete} },
 		"a dead peer":          func(d *difference) { d.outcomes = []outcome{deadPeerLives} },
+		"a neighbor":           func(d *difference) { d.outcomes = []outcome{neighbor} },
 		"the kernel's outcome": func(d *difference) { d.outcomes = []outcome{reset} },
 		"the kernel's path":    func(d *difference) { d.paths = []string{kernelInbound} },
 		"an unknown case":      func(d *difference) { d.cases = []string{"The task sings"} },

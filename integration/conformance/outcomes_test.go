@@ -38,6 +38,7 @@ const (
 	cleared      outcome = "cleared"
 	otherPort    outcome = "another port"
 	otherAddress outcome = "another address"
+	standIn      outcome = "a stand-in"
 
 	continues outcome = "continues"
 	lateReset outcome = "reset at the receiver's next write"
@@ -46,10 +47,11 @@ const (
 	damaged       outcome = "damaged data"
 	looksComplete outcome = "a cut transfer looks complete"
 	deadPeerLives outcome = "keepalives do not find the dead peer"
+	neighbor      outcome = "an outside client looks like a neighbor"
 )
 
 // forbidden are the outcomes that no reason excuses.
-var forbidden = []outcome{wrongSocket, damaged, looksComplete, deadPeerLives}
+var forbidden = []outcome{wrongSocket, damaged, looksComplete, deadPeerLives, neighbor}
 
 // endOf classifies how reading has ended on a connection that was cut. A nil error stands for a clean end, as it does
 // for io.ReadAll.

@@ -81,6 +81,17 @@ func within(limit time.Duration, reached func() bool) bool {
 	}
 }
 
+// swarmPool has the subnets of the tasks' networks.
+var swarmPool, standIns = netip.MustParsePrefix("10.232.0.0/13"), netip.MustParsePrefix("240.0.0.0/4")
+
+// through runs a case at another address of the entry node.
+func through(entry string, run func(*trial) outcome) func(*trial) outcome {
+	return func(tr *trial) outcome {
+		tr.to = netip.MustParseAddr(entry)
+		return run(tr)
+	}
+}
+
 // sourceOutcome compares the source that the server has seen with the client's own.
 func (tr *trial) sourceOutcome(own, seen netip.AddrPort) outcome {
 	want := own.Addr()
@@ -88,6 +99,10 @@ func (tr *trial) sourceOutcome(own, seen netip.AddrPort) outcome {
 		want = tr.masquerade
 	}
 	switch {
+	case isPort(tr.path) && swarmPool.Contains(seen.Addr()):
+		return neighbor
+	case standIns.Contains(seen.Addr()):
+		return standIn
 	case seen.Addr() != want:
 		return otherAddress
 	case seen.Port() != own.Port():

@@ -29,6 +29,10 @@ func noReceiver(tr *trial) outcome {
 
 func datagramSource(tr *trial) outcome {
 	client, server := tr.openFlow()
+	if _, answered := deliver(server, client, "answer", *longWait); !answered {
+		return lost
+	}
+
 	return tr.sourceOutcome(client.address(), server.to)
 }
 

@@ -27,6 +27,10 @@ const (
 
 const entryIPv6 = "fd88::2"
 
+// Outside clients reach the entry node's address entryForOverlap from overlappingClient, which is in the subnet of the
+// ingress network.
+const entryForOverlap, overlappingClient = "192.0.2.2", "10.232.0.200"
+
 // world has a swarm of two nodes, the kernel's NAT, and the ends of all paths.
 type world struct {
 	*lab.Machines
@@ -39,8 +43,19 @@ func newWorld(t *testing.T) *world {
 	w.addKernelPaths(t)
 	w.startSwarm(t)
 	w.addSwarmPaths(t)
+	w.addOverlap()
 	w.awaitPaths(t)
 	return w
+}
+
+// addOverlap must follow the creation of the networks, which avoid the machines' routes.
+func (w *world) addOverlap() {
+	peer, entry := w.name(outside), w.name(entryNode)
+
+	w.IP("-n", entry, "addr", "add", entryForOverlap+"/32", "dev", "eth0")
+	w.IP("-n", entry, "route", "add", overlappingClient, "dev", "eth0")
+	w.IP("-n", peer, "addr", "add", overlappingClient+"/32", "dev", "switch")
+	w.IP("-n", peer, "route", "add", entryForOverlap, "dev", "switch", "src", overlappingClient)
 }
 
 func (w *world) name(machine int) string { return fmt.Sprint(w.Tag, "-", machine) }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -52,6 +53,10 @@ func shortageText(s ownapi.Shortage, ofService, budgetSize string) string {
 	case budget.Attempts:
 		return "keeps dropping attempts" + ofService + " to connect to the outside, because too many get no answer: " +
 			"check that the hosts it uses are up, and that no firewall drops its packets"
+	case budget.NoPorts:
+		return fmt.Sprintf("has run out of source ports for connections%s to %s within the last minute: make the "+
+			"application reuse its connections, or widen net.ipv4.ip_local_port_range on the machine",
+			ofService, cmp.Or(s.Destination, "the outside"))
 	}
 	return fmt.Sprintf("%s, to stay within its memory budget for traffic (%s): add memory, or spread the clients "+
 		"over more nodes", refused, budgetSize)

@@ -44,6 +44,7 @@ func TestShortagesNameServiceAndRemedy(t *testing.T) {
 	remedies := map[budget.Cause]string{
 		budget.NoMemory: "add memory", budget.NoFiles: "LimitNOFILE", budget.ClientShare: "block it",
 		budget.UDPFlows: "UDP flows", budget.UDPBurst: "rmem_max", budget.Attempts: "firewall drops",
+		budget.NoPorts: "ip_local_port_range",
 	}
 	for _, cause := range budget.Causes() {
 		stats := []ownapi.NodeStats{{ID: "n1", Shortages: []ownapi.Shortage{{Service: "s1", Cause: string(cause)}}}}
@@ -51,6 +52,16 @@ func TestShortagesNameServiceAndRemedy(t *testing.T) {
 		if len(got) != 1 || !strings.Contains(got[0].Text, "of service broker") ||
 			remedies[cause] == "" || !strings.Contains(got[0].Text, remedies[cause]) {
 			t.Errorf("%s: got %+v", cause, got)
+		}
+	}
+}
+
+func TestShortageOfPortsNamesDestination(t *testing.T) {
+	for destination, want := range map[string]string{"192.0.2.1:5432": "to 192.0.2.1:5432 ", "": "to the outside "} {
+		shortage := ownapi.Shortage{Cause: string(budget.NoPorts), Destination: destination}
+
+		if got := shortageText(shortage, "", ""); !strings.Contains(got, want) {
+			t.Errorf("the text for the destination %q is %q, want %q in it", destination, got, want)
 		}
 	}
 }

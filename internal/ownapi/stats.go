@@ -190,8 +190,10 @@ type TrafficBudget struct {
 type Shortage struct {
 	// Service is an ID. It is empty for traffic whose service is not known.
 	Service string `json:"Service,omitempty"`
-	// Cause is "memory", "files", "client", "udp-flows", "udp-burst" or "attempts".
+	// Cause is "memory", "files", "client", "udp-flows", "udp-burst", "attempts" or "ports".
 	Cause string `json:"Cause"`
+	// Destination is the last address and port for which the node had no source port. Viewers do not see it.
+	Destination string `json:"Destination,omitempty"`
 	// Count is the number of refusals or drops since the shortage began.
 	Count uint64 `json:"Count"`
 }

@@ -6,12 +6,14 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
 // Cause is why traffic was refused or dropped. Its values are labels of a metric, and are sent to other nodes.
 type Cause string
 
-// Admit refuses for the first three causes. Callers report the others with Drop.
+// Admit refuses for the first three causes. Callers report the others with Drop and LackPort.
 const (
 	// NoMemory and NoFiles: the service has all the memory, or all the descriptors, that it can get.
 	NoMemory Cause = "memory"
@@ -24,10 +26,14 @@ const (
 	UDPBurst Cause = "udp-burst"
 	// Attempts: too many of a task's connections to the outside were waiting for an answer.
 	Attempts Cause = "attempts"
+	// NoPorts: the service could get no source port of the machine for a connection to the outside.
+	NoPorts Cause = "ports"
 )
 
 // Causes returns all causes.
-func Causes() []Cause { return []Cause{NoMemory, NoFiles, ClientShare, UDPFlows, UDPBurst, Attempts} }
+func Causes() []Cause {
+	return []Cause{NoMemory, NoFiles, ClientShare, UDPFlows, UDPBurst, Attempts, NoPorts}
+}
 
 func (c Cause) isRefusal() bool { return c == NoMemory || c == NoFiles || c == ClientShare }
 
@@ -45,6 +51,8 @@ type Shortage struct {
 	Count   uint64
 	// Client is who was refused last. It is invalid for drops.
 	Client netip.Prefix
+	// Destination is the last one for which there was no port. It is invalid for other causes, and for UDP sockets.
+	Destination netip.AddrPort
 }
 
 type shortageKey struct {
@@ -66,7 +74,7 @@ type tally struct {
 	recent map[shortageKey]*series
 }
 
-func (t *tally) add(service string, cause Cause, client netip.Prefix, n uint64) {
+func (t *tally) add(service string, cause Cause, client netip.Prefix, n uint64) *series {
 	if t.totals == nil {
 		t.totals, t.recent = map[Cause]uint64{}, map[shortageKey]*series{}
 	}
@@ -80,6 +88,7 @@ func (t *tally) add(service string, cause Cause, client netip.Prefix, n uint64) 
 	}
 	s.Count += n
 	s.Client, s.last = client, now
+	return s
 }
 
 func (t *tally) forget() {
@@ -90,7 +99,7 @@ func (t *tally) current() []Shortage {
 	t.forget()
 	var found []Shortage
 	for _, s := range t.recent {
-		if s.Cause.isRefusal() || s.last.Sub(s.first) >= persistence {
+		if s.Cause.isRefusal() || s.Cause == NoPorts || s.last.Sub(s.first) >= persistence {
 			found = append(found, s.Shortage)
 		}
 	}
@@ -105,6 +114,18 @@ func (b *Account) Drop(service string, cause Cause, n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tally.add(service, cause, netip.Prefix{}, n)
+}
+
+// LackPort counts a connection of a service for which there was no source port. That is a shortage at once, because
+// ports stay in use for a minute.
+func (b *Account) LackPort(service string, to netip.AddrPort) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	s := b.tally.add(service, NoPorts, netip.Prefix{}, 1)
+	s.Destination = to
+
+	wakeup.Send(b.changed)
 }
 
 // Total returns how many refusals or drops have had a cause.

@@ -129,6 +129,24 @@ func (w world) connect(t *testing.T, peer *Network, to netip.Addr) (client, serv
 	return client, must(ln.Accept())(t)
 }
 
+// The node connects from a reserved address for clients whose own it cannot keep.
+func TestTaskAcceptsStandIn(t *testing.T) {
+	standIn := netip.MustParseAddr("254.1.2.3")
+	pair := must(unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0))(t)
+
+	taskDevice := device(task4, task6)
+	taskDevice.Gateways = []netip.Addr{peer4}
+	nodeDevice := device(standIn, peer6)
+	nodeDevice.Gateways = []netip.Addr{standIn.Next()}
+
+	w := world{task: attach(t, Config{Devices: []Device{{taskDevice, pair[0]}}})}
+	_, server := w.connect(t, attach(t, Config{Devices: []Device{{nodeDevice, pair[1]}}}), task4)
+
+	if got := server.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap(); got != standIn {
+		t.Errorf("the task sees %s, want %s", got, standIn)
+	}
+}
+
 // A program may end as soon as its last write has returned.
 func TestLingerDeliversAll(t *testing.T) {
 	for _, to := range []netip.Addr{task4, task6} {

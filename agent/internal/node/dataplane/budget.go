@@ -55,14 +55,29 @@ func (p *Plane) logRefusals(state budget.Report, logged map[loggedShortage]time.
 	maps.DeleteFunc(logged, func(_ loggedShortage, at time.Time) bool { return time.Since(at) > time.Minute })
 	for _, s := range state.Shortages {
 		key := loggedShortage{s.Service, s.Cause}
-		if _, recently := logged[key]; recently || !s.Client.IsValid() {
+		isDrop := !s.Client.IsValid() && s.Cause != budget.NoPorts
+		if _, recently := logged[key]; recently || isDrop {
 			continue
 		}
 		logged[key] = time.Now()
+		if s.Cause == budget.NoPorts {
+			p.logNoPorts(s)
+			continue
+		}
 		p.cfg.Settings.Logger.Warn("refuse traffic: a share of the memory budget or of the file descriptors is used up",
 			"service", p.serviceName(s.Service), "cause", s.Cause, "addr", s.Client,
 			"used", state.Used, "budget", state.Size, "free_files", p.Budget.FreeFiles())
 	}
+}
+
+func (p *Plane) logNoPorts(s budget.Shortage) {
+	attrs := []any{"service", p.serviceName(s.Service), "cause", s.Cause}
+	if s.Destination.IsValid() {
+		attrs = append(attrs, "addr", s.Destination)
+	}
+
+	p.cfg.Settings.Logger.Warn("no source port is free: reuse connections, or widen net.ipv4.ip_local_port_range",
+		attrs...)
 }
 
 // serviceName returns the name of a service that this node has a port or a task of, and otherwise its ID.
