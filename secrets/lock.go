@@ -108,6 +108,11 @@ const (
 	ownerHeader = "meshswarm-key-of"
 )
 
+// IsNodeKey reports whether a PEM block is the content of a node's key file, sealed or not.
+func IsNodeKey(block *pem.Block) bool {
+	return block.Headers[storageHeader] != "" || block.Headers[ownerHeader] != ""
+}
+
 // sealKey returns the content of the key file.
 func (i *Identity) sealKey() ([]byte, error) {
 	if !i.keys.lock.On() {

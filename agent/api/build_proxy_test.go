@@ -35,7 +35,7 @@ func TestAddProxyArgs(t *testing.T) {
 func TestNoteOnLoopbackProxy(t *testing.T) {
 	proxy := buildproxy.New(&httpproxy.Config{HTTPSProxy: "http://127.0.0.1:3128"})
 	for query, wantsNote := range map[string]bool{"t=web": true, "q=0": true, "q=1": false, "networkmode=none": false} {
-		note := addProxyArgs(httptest.NewRequest("POST", "/build?"+query, nil), proxy)
+		note, _ := addProxyArgs(httptest.NewRequest("POST", "/build?"+query, nil), proxy)
 		if strings.Contains(note, "loopback") != wantsNote {
 			t.Errorf("%s: the note is %q", query, note)
 		}

@@ -73,7 +73,7 @@ func (s *Server) buildForDeployer(
 		"Content-Type":      {"application/x-tar"},
 		"X-Registry-Config": {r.Header.Get("X-Registry-Config")},
 	}
-	return builder.proxy(ctx, w, out, vars)
+	return builder.proxyBuild(ctx, w, out, vars, nil)
 }
 
 // cacheOf names the cache of a deployer's build. The stacks that a user has by the same pattern share one, so that a

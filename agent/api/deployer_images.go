@@ -29,6 +29,7 @@ func deployerImageRules() map[string]deployerRule {
 		"POST /build": {
 			params: deployerBuildParams + " buildid", serve: (*Server).recordingBuildForDeployer, streams: true,
 		},
+		"POST /auth": {serve: (*Server).checkDeployersLogin},
 
 		"GET " + ownapi.PathKnownTag:    {params: ownapi.ParamImage, serve: (*Server).knownTag},
 		"POST " + ownapi.PathPlanBuild:  {serve: (*Server).planBuild},

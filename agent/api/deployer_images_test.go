@@ -59,6 +59,13 @@ func (e *imageEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case path == "/_ping":
 		w.Header().Set("Api-Version", "1.47")
+	case path == "/auth":
+		var login registry.AuthConfig
+		if json.NewDecoder(r.Body).Decode(&login) != nil || login.Password != "right" {
+			http.Error(w, `{"message":"denied"}`, http.StatusForbidden)
+			return
+		}
+		fmt.Fprint(w, `{"Status":"Login Succeeded"}`)
 	case r.Method != http.MethodGet:
 		body, err := io.ReadAll(r.Body)
 		if err == nil {

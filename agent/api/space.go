@@ -45,12 +45,15 @@ func (s *Server) makeRoom(ctx context.Context) {
 // build passes an admin's build to the engine.
 func (s *Server) build(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	s.makeRoom(ctx)
+	var check func(dockerfile []byte) error
 	if b, ok := s.cfg.StackBuilder.(proxiedBuilder); ok {
-		if note := addProxyArgs(r, b.ProxyForEngine()); note != "" {
+		note, withLogin := addProxyArgs(r, b.ProxyForEngine())
+		if note != "" {
 			w = notedBuild{w, note}
 		}
+		check = func(dockerfile []byte) error { return refuseDeclared(dockerfile, withLogin) }
 	}
-	return s.engine.proxy(ctx, w, r, vars)
+	return s.engine.proxyBuild(ctx, w, r, vars, check)
 }
 
 // pruneImages answers `docker image prune`. The engine would also remove the images that only a stopped service or a

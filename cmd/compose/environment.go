@@ -59,6 +59,7 @@ func (l *load) resolveFiles() {
 		}
 		l.envFileGaps[name] = gaps
 		s.Environment, s.EnvFiles = values.ToMappingWithEquals().OverrideBy(s.Environment), nil
+		l.refuseKeysInValues(name, s)
 		labels := types.Mapping{}
 		for _, path := range s.LabelFiles {
 			l.readValues(name, "label_file", types.EnvFile{Path: path, Required: true}, unknown, labels)
@@ -77,6 +78,10 @@ func unknown(string) (string, bool) { return "", false }
 // readValues reads one of the files that a service names, and returns the notes on it.
 func (l *load) readValues(service, key string, f types.EnvFile, lookup template.Mapping,
 	values types.Mapping) (notes []string) {
+	if l.refuseKeyInFile(service, key, f.Path) {
+		return nil
+	}
+
 	var err error
 	switch f.Format {
 	case "", dotenv.DotEnv:

@@ -19,6 +19,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/google/shlex"
 	"github.com/sirupsen/logrus"
+
+	"github.com/meshswarm/meshswarm/agent/keyfile"
 )
 
 const (
@@ -109,6 +111,8 @@ type load struct {
 	binds []Bind
 	// serviceEnvFiles are the paths in all env_file keys.
 	serviceEnvFiles []string
+	// keys caches keyFinder.
+	keys *keyfile.Finder
 	// envFileGaps has what the env files of each service lack.
 	envFileGaps map[string]envFileGaps
 	// sitePlaces has the places of each service's sites, in their order.

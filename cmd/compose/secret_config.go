@@ -57,6 +57,7 @@ func (l *load) secretsAndConfigs() {
 			} else if note := l.Machine.NoteText(data); note != "" {
 				l.noteUnmet([]string{"configs", key}, "%s", note)
 			}
+			l.refuseKeyInConfig(key, o.File, data)
 			out.Spec.Labels = l.stack.labels(o.Labels)
 			out.Spec.Data = data
 			out.Spec.Templating = driver(o.TemplateDriver, nil)

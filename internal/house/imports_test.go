@@ -24,11 +24,11 @@ var rooms = parseRooms(`
 # The command line.
 cmd: agent/access agent/config agent/engine agent/parent agent/sandbox agent/secretenv cmd/compose cmd/internal
     cmd/internal/doctor cmd/internal/lab cmd/internal/local internal/ownapi raft/state
-cmd/compose: internal/cron raft/state
+cmd/compose: agent/keyfile internal/cron raft/state
 cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
     internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
-    internal/stackvolume internal/rehearsal internal/enginegap secrets
+    internal/stackvolume internal/rehearsal internal/enginegap secrets agent/keyfile
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/hostdevices
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
@@ -50,11 +50,12 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state secrets
-agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
+agent/api: agent/keyfile agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
     agent/internal/control/scope internal/stackvolume
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
     agent/internal/control/logsearch agent/internal/node/space raft/state sched
     agent/internal/control/backups
+agent/keyfile: agent/access secrets
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
 agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets internal/stackvolume

@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
 // builtinID is the ID in the info of the built-in engine.
@@ -154,6 +155,9 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 		return sendBuild(ctx, node, nil, options, out)
 	}
 	options.Dockerfile = c.dockerfile
+	for _, note := range c.keyNotes {
+		fmt.Fprintln(p.Err, "note:", output.OneLine(note))
+	}
 	fmt.Fprintf(out, "Sending the context: %s\n", units.HumanSize(float64(c.size)))
 	r, w := io.Pipe()
 	written := make(chan error, 1)

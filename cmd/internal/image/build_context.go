@@ -22,6 +22,7 @@ import (
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
 
+	"github.com/meshswarm/meshswarm/agent/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
@@ -49,6 +50,9 @@ type buildContext struct {
 	size       int64
 	// crlf names the first few scripts whose first line ends with CRLF, in the Dockerfile and, after write, in files.
 	crlf []string
+	// finder recognizes the keys of swarms, which are left out. keyNotes names them.
+	finder   keyfile.Finder
+	keyNotes []string
 }
 
 // contextEntry is an entry of the archive: the local file, directory or link at path, or else the bytes in data. part
@@ -61,7 +65,7 @@ type contextEntry struct {
 
 // newBuildContext lists the files of a build. Without a directory, the context is empty.
 func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
-	c := &buildContext{builtin: builtin, dockerfile: "Dockerfile"}
+	c := &buildContext{builtin: builtin, dockerfile: "Dockerfile", finder: keyfile.Local()}
 	if info, err := os.Stat(b.Context); b.Context != "" && (err != nil || !info.IsDir()) {
 		return nil, fmt.Errorf("%s is not a directory to build from", b.Context)
 	}
@@ -226,6 +230,9 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 			d.Type()&(fs.ModeSocket|fs.ModeDevice|fs.ModeNamedPipe) != 0,
 			runtime.GOOS == "darwin" && !d.IsDir() && strings.HasPrefix(d.Name(), "._"): // AppleDouble
 			return nil
+		}
+		if isKey, err := c.isKey(e, d); isKey {
+			return err
 		}
 		e.info, err = d.Info()
 		if skip && errors.Is(err, fs.ErrPermission) {

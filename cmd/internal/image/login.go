@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/cli/cli/config"
 	"github.com/docker/cli/cli/config/credentials"
@@ -40,9 +41,8 @@ func LoginCommand(p *command.Program) *cli.Command {
 	var fromStdin bool
 	return &cli.Command{
 		Name: "login", Usage: "Store a login for a registry", ArgsUsage: "[SERVER]",
-		Description: "The default is Docker Hub. The node checks the login, unless you are a deployer. The " +
-			"credentials are stored where the docker command keeps them: in ~/.docker/config.json, or with the " +
-			"credential helper that is set there.",
+		Description: "The default is Docker Hub. The node checks the login. The credentials are stored where the " +
+			"docker command keeps them: in ~/.docker/config.json, or with the credential helper that is set there.",
 		Flags: []cli.Flag{
 			flags.String(&user, "username,u", "Username"),
 			flags.Bool(&fromStdin, "password-stdin", "Read the password from standard input"),
@@ -74,15 +74,18 @@ func LoginCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// checkLogin has the node try a login. Deployers may not ask for that, so theirs is first tried when it is used.
+// checkLogin has the node try a login. A manager of 0.6 does not do that for deployers, so theirs is first tried when
+// it is used.
 func checkLogin(ctx context.Context, node *client.Client,
 	auth registry.AuthConfig) (registry.AuthenticateOKBody, error) {
-	if DeployerScope(ctx, node) != nil {
+	answer, err := node.RegistryLogin(ctx, auth)
+	wasNotTried := errdefs.IsPermissionDenied(err) || errdefs.IsNotFound(err)
+	if wasNotTried && DeployerScope(ctx, node) != nil {
 		return registry.AuthenticateOKBody{
 			Status: "The login is stored, but not checked: a build or `deploy --with-registry-auth` will try it.",
 		}, nil
 	}
-	return node.RegistryLogin(ctx, auth)
+	return answer, err
 }
 
 // maxPassword is the longest password. Encoded and with its names, it fits into the 64 KiB that a service's login has.

@@ -32,6 +32,9 @@ type Report struct {
 	// paths, whose changes only the stack's plan knows.
 	Files []FileChanges
 	Sent  []Sent
+	// WithKeys has the secrets with earlier versions of paths that contain a key of the swarm. They have to be removed
+	// after the deploy.
+	WithKeys []string
 	// Uploads have to be sent before the stack's secrets are created.
 	Uploads []Upload
 	// Adopts says what today's defaults change about paths that 0.4 has stored. Each text begins with a path.
@@ -155,6 +158,7 @@ func (a *adapter) convert(p *place) error {
 		a.keep(p)
 		a.labelReplaced(p)
 		a.followEdits(p)
+		a.refuseBoundKeys(p)
 		return nil
 	}
 	a.mountNested(p)

@@ -11,6 +11,7 @@
 //	defaults.go                    what a deploy changes about a path's earlier form
 //	send.go, seed.go               the files of read-only paths, and those of volumes
 //	tree.go                        reading a path's files
+//	keys.go, keys_sent.go          the swarm's own keys among them; those that earlier deploys have sent
 //	origins.go                     which of them git tracks (git.go) or ignores (gitignore.go)
 //	seed_version.go, versions.go   whether a volume needs a new seed; the versions that the swarm has
 //	leftovers.go                   the untracked files that a new seed takes over from the one before

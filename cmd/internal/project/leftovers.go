@@ -42,6 +42,8 @@ type succession struct {
 	// displaced has the leftovers that cannot be carried, because a file, a link or another mount has taken the place
 	// of their directory.
 	displaced []string
+	// sentKeys has the keys that earlier deploys have sent, sorted. They are never carried.
+	sentKeys []string
 	// changes is what the seed does to the volume if no leftover is removed.
 	changes checkout.Changes
 }
@@ -75,7 +77,7 @@ func (s *succession) findLeftovers() {
 		return s.carried[dir].Kind != ""
 	}
 	for _, name := range s.last.files.Names() {
-		if _, exists := local[name]; exists {
+		if _, exists := local[name]; exists || slices.Contains(s.sentKeys, name) {
 			continue
 		}
 

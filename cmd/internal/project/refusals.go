@@ -57,7 +57,7 @@ func (s *succession) undecided() []string {
 			e = s.have.Sent[name]
 		}
 		staysAnyway := e.Mounted || s.isLeftOut(name) || slices.Contains(placeholders, path.Base(name))
-		if e.Origin != checkout.Untracked || staysAnyway {
+		if e.Origin != checkout.Untracked || staysAnyway || slices.Contains(s.sentKeys, name) {
 			continue
 		}
 		if file := s.fileOf(name); !s.origins.tracks(file) && !s.origins.ignores(file) {

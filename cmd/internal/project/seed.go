@@ -154,6 +154,9 @@ func (a *adapter) newSuccession(p *place) (*succession, error) {
 	if err := a.readSeed(s, o); err != nil {
 		return nil, err
 	}
+	if err := a.screenSeed(s); err != nil {
+		return nil, err
+	}
 	if !exists && !a.isSourceTree(s.source) {
 		if len(s.data) > 0 {
 			return nil, fmt.Errorf("%s is a program's data, and may be this machine's own", s.data[0])
@@ -218,6 +221,7 @@ func (a *adapter) readSeed(s *succession, o *origins) error {
 	t, uses := a.newTree(), s.uses
 	s.tree = t
 	t.origins = o
+	t.keys = a.newKeyFilter(containersUsing(uses)...)
 	t.isHidden = func(name string) bool {
 		covers := func(u volumeUse) bool { return slices.Contains(u.inner, name) }
 		shows := func(u volumeUse) bool { return u.sees(name) && !covers(u) }

@@ -15,6 +15,7 @@ import (
 // succeed gives a volume its next seed, which may be the deployed one. removed has the leftovers that it is to lack.
 func (a *adapter) succeed(s *succession, removed []string) error {
 	p := s.place
+	removed = slices.Sorted(slices.Values(slices.Concat(removed, s.sentKeys)))
 	hasSameFiles := s.last.isDeployed && s.files().SameContent(s.last.files)
 	if hasSameFiles && len(removed) == 0 && !s.needsAnotherRound(s.changes) {
 		changes := s.changes
@@ -33,6 +34,7 @@ func (a *adapter) succeed(s *succession, removed []string) error {
 	isUnknown := exists && s.last.files == nil && s.holder == nil && a.silentNode(p.binds...) != nil
 	terms.Incomplete = terms.Incomplete || isUnknown
 	s.setTerms(terms)
+	s.blankKeptKeys()
 	if err := s.fetchLeftovers(a.swarm.Archives); err != nil {
 		return err
 	}

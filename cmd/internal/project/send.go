@@ -12,6 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -25,6 +26,7 @@ func (a *adapter) send(p *place) error {
 	}
 
 	t := a.newTree()
+	t.keys = a.newKeyFilter(a.containersOf(p)...)
 	t.isHidden = func(name string) bool {
 		return !slices.ContainsFunc(p.binds, func(b compose.Bind) bool {
 			return !slices.Contains(mountTargets(a.container(b)), path.Join(b.Target, name))
@@ -34,6 +36,9 @@ func (a *adapter) send(p *place) error {
 	err := a.checkSource(p, p.Source)
 	if err == nil {
 		err = t.read(a.Dir, p.Source, ".")
+	}
+	if err == nil {
+		err = a.screenSent(p, name, t)
 	}
 	if err == nil {
 		err = a.pack(name, p.Path, t)
@@ -87,7 +92,7 @@ var errGit = errors.New("would send the project's .git")
 // withRemedy adds the remedy to an error of reading or packing a place.
 func (a *adapter) withRemedy(p *place, err error) error {
 	switch {
-	case errors.Is(err, errDeployedFiles):
+	case errors.Is(err, errDeployedFiles), errors.Is(err, keyfile.ErrRefused):
 		return err
 	case errors.Is(err, errLink):
 		return fmt.Errorf("%w: mount its target instead", err)

@@ -28,6 +28,8 @@ var errHuge = fmt.Errorf("it has more than the %d GiB or %d files and directorie
 var (
 	// secretFile matches the names of env files, keys and logins.
 	secretFile = regexp.MustCompile(`^\.env($|\.|rc$)|\.(env|key|p12|pfx|jks)$|^\.(npmrc|netrc|pgpass|htpasswd)$`)
+	// keystoreFile matches those among them that can be large.
+	keystoreFile = regexp.MustCompile(`\.(p12|pfx|jks)$`)
 	// privateKey matches a private key in PEM, by itself or in a string of JSON.
 	privateKey = regexp.MustCompile(`(?m)(^|: *")-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\r?$|\\n)`)
 	// journalFile matches the names of SQLite's files beside a database.
@@ -58,6 +60,8 @@ type tree struct {
 	secretFiles []string
 	// isHidden reports whether other mounts cover an entry. It is then sent empty.
 	isHidden func(name string) bool
+	// keys is set for a tree that is sent.
+	keys *keyFilter
 	// origins is set for a seed, and only for that.
 	origins *origins
 	// maxSize and maxEntries limit what is read.
@@ -166,6 +170,7 @@ func (t *tree) add(at position, info fs.FileInfo) (err error) {
 		return nil // a socket or a pipe belongs to a program on this machine
 	case hidden:
 		t.addEmptyFile(e)
+	case t.keys.holdsBack(at):
 	case t.isSeed() && isDatabase(at.file):
 		t.data = append(t.data, at.name)
 	default:
@@ -295,7 +300,7 @@ func (t *tree) addFile(e entry, file string, info fs.FileInfo) error {
 // isSecret reports whether a file of a size, which begins with head, is an env file or a private key.
 func (t *tree) isSecret(file string, head []byte, size int64) bool {
 	if size > headSize {
-		return slices.Contains(t.secretFiles, file)
+		return keystoreFile.MatchString(file) || slices.Contains(t.secretFiles, file)
 	}
 	hasPrivateKey := bytes.Contains(head, []byte("PRIVATE KEY")) && privateKey.Match(head)
 	return hasPrivateKey || secretFile.MatchString(filepath.Base(file)) || slices.Contains(t.secretFiles, file)

@@ -226,6 +226,7 @@ func (f *follower) finish(ctx context.Context) error {
 	} else {
 		f.printSites(ctx, f.p.Out)
 	}
+	f.removeVersionsWithKeys(ctx)
 	f.warnOfFiles()
 	return nil
 }

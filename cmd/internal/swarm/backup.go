@@ -12,6 +12,7 @@ import (
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -139,12 +140,23 @@ func newKey(
 	if err != nil {
 		return backup.Key{}, nil, err
 	}
+	rememberPassphrase(p, from)
 	key, err := backup.NewKey(secret)
 	if err == nil && bytes.Contains(store, secret) {
 		err = errors.New("the store's file contains the same key, and workers receive parts of that file: use " +
 			"another key for backups")
 	}
 	return key, secret, err
+}
+
+// rememberPassphrase has this account's deploys and builds recognize the passphrase in a file, and in its copies.
+func rememberPassphrase(p *command.Program, from string) {
+	if from == "" || from == "-" {
+		return
+	}
+	if err := keyfile.Remember(from); err != nil {
+		fmt.Fprintf(p.Err, "warning: deploys will not recognize %s, so keep it out of your projects: %v\n", from, err)
+	}
 }
 
 // checkReplaceable refuses a path where a backup cannot be written: the new file replaces whatever has its name, even a

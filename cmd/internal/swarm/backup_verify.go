@@ -136,6 +136,7 @@ func (o verifyOptions) rehearseHere(
 	if err != nil {
 		return ownapi.Rehearsal{}, err
 	}
+	rememberPassphrase(p, o.passphrase)
 	return rehearsal.Run(ctx, rehearsal.Config{
 		Store: file, Progress: progress,
 		Gaps: func(v state.View) []state.BackupGap { return sched.VolumePlanner(v, time.Now()).BackupGaps() },

@@ -1,0 +1,117 @@
+package keyfile
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"regexp"
+	"strings"
+	"unicode/utf16"
+
+	"github.com/meshswarm/meshswarm/secrets"
+)
+
+// maxOutput is the size, in bytes, up to which a text with a token is taken for the saved output of a command.
+const maxOutput = 1 << 10
+
+// form is a key that can be found within a text.
+type form struct {
+	kind Kind
+	// start is how it begins, and pattern matches it from there.
+	start   string
+	pattern *regexp.Regexp
+	isValid func(match string) bool
+	// hasExamples is set if Docker's manuals show valid keys of this form, which a project may quote.
+	hasExamples bool
+}
+
+var forms = []form{
+	{
+		kind: JoinToken, start: "SWMTKN-1-", pattern: regexp.MustCompile(`^[\w-]+`), hasExamples: true,
+		isValid: func(match string) bool {
+			_, err := secrets.ParseToken(match)
+			return err == nil
+		},
+	},
+	{
+		kind: UnlockKey, start: "SWMKEY-1-", pattern: regexp.MustCompile(`^[\w+/-]+`), hasExamples: true,
+		isValid: func(match string) bool {
+			_, err := secrets.ParseUnlockKey(match)
+			return err == nil
+		},
+	},
+	{
+		kind: Passphrase, start: passphraseStart, pattern: regexp.MustCompile(`^[\w+/-]+=?`),
+		isValid: func(match string) bool { return isRandomKey(strings.TrimPrefix(match, passphraseStart)) },
+	},
+	{
+		// CI systems store an access file in base64.
+		kind: Access, start: "bWV0YS5qc29uAAAA", pattern: regexp.MustCompile(`^[A-Za-z0-9+/\s]+=*`),
+		isValid: func(match string) bool {
+			encoded := strings.Join(strings.Fields(match), "")
+			content, _ := base64.StdEncoding.DecodeString(encoded) // the match may go on after the file's end
+			return isAccessFile(content)
+		},
+	},
+}
+
+// assignment matches what precedes a value in an env file, in YAML, JSON or a file of variables.
+var assignment = regexp.MustCompile(`^\s*(?:export |- )?["']?([\w.-]+)["']?\s*[=:]\s*["']?$`)
+
+// inText returns the first key in a text.
+func inText(text string) Key {
+	for _, f := range forms {
+		if key := f.find(text); key.Found() {
+			return key
+		}
+	}
+	return Key{}
+}
+
+func (f form) find(text string) Key {
+	for at := 0; ; {
+		i := strings.Index(text[at:], f.start)
+		if i < 0 {
+			return Key{}
+		}
+
+		at += i
+		match := f.pattern.FindString(text[at:])
+		start := at
+		at += len(match)
+		if !f.isValid(match) {
+			continue
+		}
+
+		before := text[strings.LastIndexByte(text[:start], '\n')+1 : start]
+		assigned := assignment.FindStringSubmatch(before)
+		isSetting := assigned != nil && assigned[1] != "example"
+		switch {
+		case strings.TrimSpace(match) == text, len(text) <= maxOutput && assigned == nil:
+			return Key{Kind: f.kind}
+		case isSetting, strings.Contains(before, "meshswarm"), !f.hasExamples:
+			return Key{Kind: f.kind, Embedded: true}
+		}
+	}
+}
+
+// decode returns a file's text without a byte order mark and the white space around it. PowerShell writes UTF-16.
+func decode(content []byte) string {
+	var order binary.ByteOrder
+	switch {
+	case bytes.HasPrefix(content, []byte("\xff\xfe")):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(content, []byte("\xfe\xff")):
+		order = binary.BigEndian
+	}
+
+	text := string(content)
+	if order != nil {
+		units := make([]uint16, len(content)/2)
+		for i := range units {
+			units[i] = order.Uint16(content[2*i:])
+		}
+		text = string(utf16.Decode(units))
+	}
+	return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+}
