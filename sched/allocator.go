@@ -1,7 +1,6 @@
 package sched
 
 import (
-	"crypto/sha256"
 	"net/netip"
 	"slices"
 	"time"
@@ -148,18 +147,9 @@ func (a *allocator) families(n *state.Network) []family {
 	c := a.b.cluster
 	out := []family{{four: true, pools: c.DefaultAddrPool, size: c.SubnetSize, wanted: wantedSize(n, c.SubnetSize)}}
 	if n.Spec.IPv6Enabled {
-		out = append(out, family{pools: []netip.Prefix{uniqueLocal(c.ID)}, size: 64, wanted: 64})
+		out = append(out, family{pools: []netip.Prefix{c.UniqueLocal()}, size: 64, wanted: 64})
 	}
 	return out
-}
-
-// uniqueLocal returns a swarm's part of the private IPv6 addresses (RFC 4193). It is derived from the swarm's ID, so
-// that two swarms almost never have the same.
-func uniqueLocal(swarmID string) netip.Prefix {
-	sum := sha256.Sum256([]byte(swarmID))
-	addr := [16]byte{0xfd}
-	copy(addr[1:6], sum[:])
-	return netip.PrefixFrom(netip.AddrFrom16(addr), 48)
 }
 
 // takenScope is which prefixes count as taken.

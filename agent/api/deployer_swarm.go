@@ -157,6 +157,7 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 		Sites:    keep(all.Sites, func(x ownapi.SiteStats) bool { return isOwn(x.ServiceID) }),
 
 		RefusedLogins: keep(all.RefusedLogins, func(x ownapi.RefusedLogin) bool { return isOwn(x.ServiceID) }),
+		OpenSites:     control.OwnSites(v, all.OpenSites),
 		TroubledSites: control.OwnSites(v, all.TroubledSites), TroubledRecords: control.TroubledRecords(v),
 	}
 	for _, n := range all.Nodes {

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -212,6 +213,10 @@ func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 	}
 	next := old.Clone()
 	next.Level = known
+	if !view.InheritsGuards() { // in the same change as the level, so that no node ever closes one of these routes
+		next.OpenRoutes = siteguard.Of(view).OpenRoutes()
+	}
+
 	err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: old.Modified})
 	switch {
 	case err == nil:

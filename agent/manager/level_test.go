@@ -1,10 +1,14 @@
 package manager
 
 import (
+	"context"
+	"log/slog"
+	"slices"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -34,6 +38,44 @@ func TestLevelRises(t *testing.T) {
 		}
 		if got := commonLevel(store.View(), c.limit); got != c.want {
 			t.Errorf("%s: level %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+// recordingRaft applies each batch to a store, and keeps the view after it.
+type recordingRaft struct {
+	raftNode
+	store *state.Store
+	views []state.View
+}
+
+func (r *recordingRaft) Propose(_ context.Context, b state.Batch) (uint64, error) {
+	index := r.store.Index() + 1
+	err := r.store.Apply(index, b)
+	r.views = append(r.views, r.store.View())
+	return index, err
+}
+
+// No node may learn of the level at which paths inherit guards without learning which routes stay open.
+func TestLevelRisesWithOpenRoutes(t *testing.T) {
+	s := &state.Service{ID: "web"}
+	s.Spec.Name = "web"
+	s.Spec.Labels = map[string]string{state.LabelWeb: "a.test:80,auth=users a.test/hook:80 b.internal:80"}
+
+	r := &recordingRaft{store: state.New()}
+	c := &Cluster{store: r.store, raft: r, log: slog.New(slog.DiscardHandler)}
+	swarm := &state.Cluster{ID: "swarm", Level: state.Oldest}
+	ops := []state.Op{{Action: state.Create, Object: swarm}, {Action: state.Create, Object: s}}
+	if err := c.commit(t.Context(), ops...); err != nil {
+		t.Fatal(err)
+	}
+	c.raiseLevel(t.Context())
+
+	for i, want := range [][]string{nil, {"a.test/hook", "b.internal"}} {
+		v := r.views[i]
+		web := v.AssignedWeb(s)
+		if !slices.Equal(web.Open, want) || web.Inherits != feature.InheritedGuards.At(v.Level()) {
+			t.Errorf("at level %d, the nodes get %+v, want the open routes %q", v.Level(), web, want)
 		}
 	}
 }

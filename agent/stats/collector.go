@@ -187,6 +187,7 @@ func (c *Collector) Stats() ownapi.Stats {
 	stats.MetricsAddr, stats.MetricsError = l.addr, l.problem
 	stats.TroubledSites = c.troubledSites()
 	v := c.cfg.Store.View()
+	stats.OpenSites = control.OpenSites(v, time.Now())
 	stats.TroubledRecords = control.TroubledRecords(v)
 	restored, isReadOnly := v.Cluster().Restored()
 	stats.Restored, stats.StoresWritable = restored, !isReadOnly

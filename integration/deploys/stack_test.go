@@ -103,11 +103,11 @@ func testHooksAndHistory(t *testing.T, l *lab.Lab) {
 	expect(t, l, "rotated", "secret rotate s_key -", 0)
 	expect(t, l, "", "stack history s", 0, "\n3 ", "succeeded", "\n2 ", "failed", "pre_start", "\n1 ", "succeeded")
 	expect(t, l, "", "stack rollback s 2", 1, "its hooks may not have run")
-	expect(t, l, "n\n", "stack rollback s", 1, "to deploy 1", "keeps secret s_key", "update  service  s_web",
-		"was taken before the pre_start hooks of s_web", "removes the password of shop.test", "nothing was changed")
+	expect(t, l, "", "stack rollback --dry-run s", 0, "to deploy 1", "keeps secret s_key", "update  service  s_web",
+		"was taken before the pre_start hooks of s_web", "shop.test keeps auth", "Nothing was changed")
 	versions("3")
 
-	expect(t, l, "", "stack rollback --quiet --force s", 0)
+	expect(t, l, "", "stack rollback --quiet s", 0)
 	versions("1")
 	// The rotation has run the hook of 3 again; the rollback has run none.
 	expect(t, l, "", "exec s_web cat /settings /run/secrets/key /data/migrations", 0, "settings 1;rotated1\n3\n3\n")
@@ -121,7 +121,8 @@ func testHooksAndHistory(t *testing.T, l *lab.Lab) {
 	expect(t, l, "", "config rm "+version, 0)
 	expect(t, l, "", "stack history s", 0, "rollback to 1", "\n3 ", "config "+version+" is gone")
 	expect(t, l, "", "stack rollback s 3", 1, "needs what has been removed: config "+version)
-	expect(t, l, shop("4", "true", open), deploy+"--quiet s", 0)
+	expect(t, l, shop("4", "true", open), deploy+"--quiet s", 1, "shop.test would lose auth", "nothing was changed")
+	expect(t, l, shop("4", "true", open+",public"), deploy+"--quiet s", 0)
 	expect(t, l, "again", "config rotate --detach s_settings -", 0)
 	expect(t, l, "", "stack rm s", 0)
 	expect(t, l, "", "stack history s", 1, "nothing found in stack")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -19,7 +20,7 @@ func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 		if spec := earlier[s.Spec.Name]; spec != nil {
 			for _, site := range r.guardedFromOthers(s) {
 				if indexOfRoute(state.SitesOf(spec.Labels), site) < 0 {
-					SetSitesOf(spec, append(state.SitesOf(spec.Labels), site))
+					siteguard.SetSites(spec, append(state.SitesOf(spec.Labels), site))
 				}
 			}
 		}
@@ -36,15 +37,15 @@ func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 			guarded := withGuards(site, present)
 			switch {
 			case stays && site.Route() == present.Route():
-				SetSitesOf(spec, slices.DeleteFunc(sites, func(o state.Site) bool { return o == site }))
+				siteguard.SetSites(spec, slices.DeleteFunc(sites, func(o state.Site) bool { return o == site }))
 			case stays, guarded == site:
 			case site.Route() == present.Route():
-				SetSitesOf(spec, state.MergeSites(sites, guarded))
+				siteguard.SetSites(spec, state.MergeSites(sites, guarded))
 			default: // the deploy has added a route, whose requests would fall back to a wider one
 				guarded.Host, guarded.Path = present.Host, present.Path
 				guarded.Default = false
 				guarded.Strip = false
-				SetSitesOf(spec, append(sites, guarded))
+				siteguard.SetSites(spec, append(sites, guarded))
 			}
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -86,18 +84,6 @@ func indexOfRoute(sites []state.Site, of state.Site) int {
 func serves(sites []state.Site, site state.Site) bool {
 	i := indexOfRoute(sites, site)
 	return i >= 0 && !sites[i].Standby
-}
-
-// SetSitesOf replaces the sites of a spec. It copies the map of labels first, because that map may be shared.
-func SetSitesOf(spec *swarm.ServiceSpec, sites []state.Site) {
-	if slices.Equal(sites, state.SitesOf(spec.Labels)) {
-		return
-	}
-	spec.Labels = maps.Clone(spec.Labels)
-	delete(spec.Labels, state.LabelWeb)
-	if len(sites) > 0 {
-		spec.Labels[state.LabelWeb] = state.FormatSites(sites)
-	}
 }
 
 func (h *handover) gives(service string) bool {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -87,7 +88,8 @@ func Plan(d *state.Deploy, sw *Swarm) error {
 	}
 	var unneeded []state.DeployStep
 	if !Undoes(d) {
-		unneeded = p.removals(func(s *Service) bool { return !moves.gives(s.Spec.Name) })
+		// Other sites may rely on a service's guards until the new ones are there.
+		unneeded = p.removals(func(s *Service) bool { return !moves.gives(s.Spec.Name) && !hasGuards(&s.Spec) })
 	}
 	if len(hooks) == 0 {
 		p.steps = append(unneeded, p.steps...) // as Docker does
@@ -173,7 +175,7 @@ func NextSpec(want swarm.ServiceSpec, have *swarm.ServiceSpec, sites *string) sw
 		}
 	}
 	if sites != nil {
-		SetSitesOf(&want, state.SitesOf(map[string]string{state.LabelWeb: *sites}))
+		siteguard.SetSites(&want, state.SitesOf(map[string]string{state.LabelWeb: *sites}))
 	}
 	return want
 }

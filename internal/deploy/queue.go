@@ -44,6 +44,8 @@ func Step(history []*state.Deploy, sw *Swarm) Result {
 	case r.Phase == state.PhaseSettling:
 		r.settle()
 	}
+
+	r.holdGuards(history[i])
 	return r.result()
 }
 

@@ -25,7 +25,8 @@ const (
 
 // Action is a change of the swarm.
 type Action struct {
-	// Do is Create, Update or Remove. Kind is KindService, KindSecret or KindConfig.
+	// Do is Create, Update or Remove, or SetSites to change only the sites, and leave an update in progress alone.
+	// Kind is KindService, KindSecret or KindConfig.
 	Do, Kind, Name string
 	// ID and Version are those of an object that exists.
 	ID      string
@@ -54,6 +55,8 @@ type run struct {
 	// the bytes of their specs.
 	touched map[string]bool
 	size    int
+	// settlesSites is set if the services are to get the sites of the files, without the guards that they have held.
+	settlesSites bool
 }
 
 func newRun(old *state.Deploy, history []*state.Deploy, sw *Swarm) *run {
@@ -137,12 +140,17 @@ func Say(d *state.Deploy, m state.DeployMessage) {
 func (r *run) advance() {
 	for r.Phase == state.PhaseRunning {
 		if r.Next == len(r.Steps) {
+			r.settlesSites = true
 			r.end()
 			return
 		}
 		step := r.Steps[r.Next]
 		if step.Do == Verify && r.d.Applied.IsZero() {
+			if len(r.actions) > 0 && r.mayHoldGuards() {
+				return // the sites are settled in a step of their own
+			}
 			r.d.Applied = r.sw.Now
+			r.settlesSites = true
 			r.dirty = true
 		}
 		if r.needsView(step) || !r.await(step) {

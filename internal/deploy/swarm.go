@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 )
 
 // Swarm is what a deploy sees of the swarm at one moment.
@@ -18,6 +19,8 @@ type Swarm struct {
 	Services map[string]*Service
 	// Stopping has the names of removed services with tasks that still run.
 	Stopping map[string]bool
+	// Sites returns the sites of all stacks. Only Step needs it.
+	Sites func() siteguard.Swarm
 }
 
 // Service is a service as the API shows it, except that its specs name their networks.

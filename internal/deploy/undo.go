@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -106,7 +107,7 @@ func (r *run) findStaying() {
 			r.stay(c.Name, "the deploy that changed it has not kept its earlier spec")
 		case !c.Created && !r.hasWayBack(c):
 			r.stay(c.Name, "its earlier version did not work")
-		case c.Created && len(r.guardedFromOthers(r.sw.Services[c.Name])) > 0:
+		case c.Created && (len(r.guardedFromOthers(r.sw.Services[c.Name])) > 0 || r.opensOthers(c.Name)):
 			r.stay(c.Name, "without its site, another service would let in the clients that it keeps out")
 		case !c.Removed:
 			if why := r.whyItStays(c, r.sw.Services[c.Name]); why != "" {
@@ -177,7 +178,7 @@ func (r *run) releaseRoutes(gains []*state.ServiceChange, earlier map[string]*sw
 		}
 		if !slices.Equal(sites, state.SitesOf(s.Spec.Labels)) {
 			spec := s.Spec
-			SetSitesOf(&spec, sites)
+			siteguard.SetSites(&spec, sites)
 			r.act(Action{Do: Update, Spec: spec, NoHooks: true, Deploy: c.Deploy}, c.Name)
 		}
 	}

@@ -74,7 +74,7 @@ func (r *run) conclude() (succeeded bool) {
 		case r.changedByHand(step.Name):
 			r.stay(step.Name, byHand)
 			r.supersede("superseded by a change of service %s by hand", step.Name)
-		case step.Do != Keep || step.Sites != nil: // the deploy has given it its spec
+		case step.Do != Keep || step.Sites != nil || r.change(step.Name) != nil: // the deploy has given it its spec
 		case s != nil && s.Version.Index == step.Version: // nobody has touched it
 		case s == nil || len(Diff(s.Spec, NextSpec(want.Spec, &s.Spec, nil))) > 0:
 			r.stay(step.Name, byHand)

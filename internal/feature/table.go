@@ -13,11 +13,19 @@ var table = []*Feature{
 	InheritedHostnames,
 	UpdateSnapshots,
 	OneShots,
+	InheritedGuards,
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
 var InPlaceBackups = &Feature{
 	level: 7, name: "a backup of single mounts", Labels: []string{"meshswarm.volumes.backup."},
+}
+
+// InheritedGuards are the guards that a path gets from the sites above it, and those of private domains. A route keeps
+// its guards until its site has the option public.
+var InheritedGuards = &Feature{
+	level: 7, name: "a guard that paths inherit", SiteOptions: []string{"public"},
+	instead: "leave it out, because sites have only their own guards until then",
 }
 
 // InheritedHostnames let a task with data have the host name of the task before it.

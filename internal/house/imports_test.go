@@ -28,7 +28,7 @@ cmd/compose: agent/keyfile internal/cron raft/state
 cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
     internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
-    internal/stackvolume internal/rehearsal internal/enginegap secrets agent/keyfile
+    internal/stackvolume internal/rehearsal internal/enginegap secrets agent/keyfile internal/siteguard
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/hostdevices
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
@@ -63,7 +63,7 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
     agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
     internal/defaults internal/oversize raft/state sched sched/volumeset internal/stackvolume internal/rehearsal
-    agent/internal/control/backups internal/enginegap
+    agent/internal/control/backups internal/enginegap internal/siteguard
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
@@ -75,7 +75,7 @@ agent/internal/control/notify: internal/ownapi/allowlist internal/health interna
 agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron internal/database
     raft/state sched sched/volumeset
 agent/manager: agent/discovery agent/dispatch agent/internal/control agent/internal/web/cert agent/internal/web/dnszone
-    agent/rpc mesh/relay raft raft/state sched sched/assign secrets
+    agent/rpc mesh/relay raft raft/state sched sched/assign secrets internal/siteguard
 agent/rpc: mesh/relay raft/state secrets
 agent/secretdriver: raft/state
 agent/specs: agent/internal/control/validate sched
@@ -147,7 +147,7 @@ internal/checkout:
 internal/cron: raft/state
 internal/database:
 internal/defaults: raft/state
-internal/deploy: internal/checkout internal/database internal/ownapi raft/state
+internal/deploy: internal/checkout internal/database internal/ownapi raft/state internal/siteguard
 internal/devices:
 internal/egresslist:
 internal/feature:
@@ -166,6 +166,7 @@ internal/portrange:
 internal/reason:
 internal/rehearsal: internal/backup internal/checkout internal/database internal/ownapi raft/state secrets
 internal/runner:
+internal/siteguard: raft/state
 internal/snapshot:
 internal/stackimage:
 internal/stackvolume: raft/state
@@ -181,7 +182,7 @@ netstack/packet:
 raft: raft/state
 raft/state: internal/database
 sched: internal/ownapi/allowlist internal/cron internal/oversize raft/state sched/assign sched/internal/placement
-    sched/volumeset internal/enginegap
+    sched/volumeset internal/enginegap internal/siteguard
 sched/assign: raft/state internal/stackvolume
 sched/internal/placement: raft/state
 sched/volumeset: internal/database internal/defaults raft/state

@@ -16,6 +16,10 @@ type DryRunRequest struct {
 	// Stack is set if the changes are a deploy of this stack that the leader will carry out. Another deploy may have
 	// changed the stack since the client has read it, so the changes apply to what the stack has now.
 	Stack string `json:"Stack,omitempty"`
+	// Sites has state.LabelWeb of each service that the deploy lists, as it is in the end, by name. Restores is set for
+	// a rollback. The managers check with them that no URL loses a guard.
+	Sites    map[string]string `json:"Sites,omitzero"`
+	Restores bool              `json:"Restores,omitempty"`
 }
 
 // Change is one request to the API.
@@ -33,6 +37,8 @@ type Change struct {
 // DryRunResponse is empty if all changes would succeed.
 type DryRunResponse struct {
 	Refused []Refusal `json:"Refused"`
+	// RefusedSites are about the Sites of the request. They have a Service instead of a Change.
+	RefusedSites []Refusal `json:"RefusedSites,omitempty"`
 }
 
 // Refusal is a change that would be rejected. The changes after it are checked as if it had not been requested.
@@ -42,8 +48,9 @@ type Refusal struct {
 	// Reasons belongs to Message.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Route and Option are those of a state.SiteError, if a site was refused.
-	Route  string `json:"Route,omitempty"`
-	Option string `json:"Option,omitempty"`
+	Route   string `json:"Route,omitempty"`
+	Option  string `json:"Option,omitempty"`
+	Service string `json:"Service,omitempty"`
 }
 
 // NewRefusal returns the refusal of the change with an index.

@@ -75,6 +75,8 @@ type Stats struct {
 	RefusedLogins []RefusedLogin `json:"RefusedLogins,omitempty"`
 	// TroubledSites has a site of each host whose certificate is not ready.
 	TroubledSites []Site `json:"TroubledSites,omitempty"`
+	// OpenSites are the sites with an OpenProblem.
+	OpenSites []Site `json:"OpenSites,omitempty"`
 	// TroubledRecords has the hosts whose address records have a problem, or have lost their site.
 	TroubledRecords map[string]state.HostRecords `json:"TroubledRecords,omitempty"`
 }

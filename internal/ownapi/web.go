@@ -24,6 +24,10 @@ type Site struct {
 	MaxBody int64 `json:"MaxBody,omitempty"`
 	// Rate is the site's own limit for each client, such as "600/m".
 	Rate string `json:"Rate,omitempty"`
+	// Guards maps each of the options allow, auth and auth-url that applies to the route of the site that has it.
+	Guards map[string]string `json:"Guards,omitempty"`
+	// OpenProblem says why a site from before an upgrade admits more clients than a new one would, and what to add.
+	OpenProblem string `json:"OpenProblem,omitempty"`
 	// Source is where the present certificate is from: "acme", "swarm" or "secret". Without one it is absent, as are
 	// Issuer and Expires.
 	Source  string    `json:"Source,omitempty"`
@@ -46,7 +50,7 @@ type Site struct {
 	// cannot.
 	Addresses  []string `json:"Addresses,omitempty"`
 	DNSProblem string   `json:"DNSProblem,omitempty"`
-	// Reasons has the private parts of Problem, AuthProblem, TaskProblem and DNSProblem.
+	// Reasons has the private parts of Problem, AuthProblem, OpenProblem, TaskProblem and DNSProblem.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 

@@ -44,6 +44,9 @@ func OldRelease(version string) string {
 // firstPackedLevel is the first level whose entries and snapshots have ranges of ports.
 const firstPackedLevel = 6
 
+// firstGuardedLevel is the first level at which sites inherit guards.
+const firstGuardedLevel = 7
+
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")
 

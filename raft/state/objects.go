@@ -99,6 +99,9 @@ type Cluster struct {
 	// SiteAuthority and ACMEAccount are nil until a site needs them.
 	SiteAuthority *SiteAuthority `json:"SiteAuthority,omitempty"`
 	ACMEAccount   *ACMEAccount   `json:"ACMEAccount,omitempty"`
+	// OpenRoutes are the routes that would have lost clients when the swarm began to inherit guards and to close
+	// private domains, sorted. Their sites stay as open as they were (ServiceSite.Legacy). No route is added later.
+	OpenRoutes []string `json:"OpenRoutes,omitempty"`
 	// Backups is nil unless the leader keeps backups in an off-site store.
 	Backups *Backups `json:"Backups,omitempty"`
 	// Records has the hosts with the option dns, by name.
@@ -249,6 +252,9 @@ type Service struct {
 	Starting bool `json:"Starting,omitempty"`
 	// Confinement is that of the deployers of the service's stack, as of the last change of the service or of them.
 	Confinement Confinement `json:"Confinement,omitzero"`
+	// AllowsByPool is set if the option allow of the service's sites admits tasks only by subnets in the swarm's own
+	// pools. A service from before that rule gets it with the next deploy that changes it, or its sites.
+	AllowsByPool bool `json:"AllowsByPool,omitempty"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`

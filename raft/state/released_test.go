@@ -17,6 +17,8 @@ import (
 var unreleased = map[string]string{
 	"cluster KeptHostnames": "sched records names only with feature.InheritedHostnames",
 	"cluster Rotated":       "control and sched record contents only with feature.RotatedContents",
+	"cluster OpenRoutes":    "it is stored together with the level of feature.InheritedGuards",
+	"service AllowsByPool":  "control sets it only with feature.InheritedGuards",
 	"task Served":           "agent/dispatch sets it only with feature.OneShots",
 	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
 	"node MachinePaths":     "agent/dispatch stores the report only with feature.InPlaceBackups",

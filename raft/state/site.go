@@ -79,6 +79,8 @@ type Site struct {
 	// Rate limits the requests of each client, as N/s, N/m or N/h. It also applies to the sites below Path that have no
 	// rate of their own.
 	Rate string `json:"Rate,omitempty"`
+	// Public: the site has only its own guards, inherits none, and admits public clients to a private domain.
+	Public bool `json:"Public,omitempty"`
 }
 
 // SiteError says which site an error is about, so that a command can point at its line in a Compose file. It adds

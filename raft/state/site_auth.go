@@ -17,6 +17,11 @@ import (
 type ServiceSite struct {
 	Service string
 	*Site
+	// Stack is the service's stack, or "". Only GuardsOf needs it, and Legacy.
+	Stack string
+	// Legacy is set if the site admits whom it did before guards were inherited: it has only its own guards, and its
+	// domain is not private. That is so in a swarm below that level, and for Cluster.OpenRoutes.
+	Legacy bool
 }
 
 // FindAuthSite returns the index of the site whose tasks answer AuthURL. The URL's host is the name of a service that

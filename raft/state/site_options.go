@@ -70,6 +70,7 @@ var siteOptions = []siteOption{
 	{"status", "CODE", func(s *Site) any { return &s.Status }, parseStatus},
 	{"max-body", "SIZE", func(s *Site) any { return &s.MaxBody }, parseSize},
 	{"rate", "N/m", func(s *Site) any { return &s.Rate }, parseRate},
+	{"public", "", func(s *Site) any { return &s.Public }, nil},
 }
 
 // listOptions also take several values at once, separated by commas.

@@ -103,7 +103,7 @@ func TestFindAuthSite(t *testing.T) {
 		"shop_app":   "app.test:80,auth-url=http://login *.test:80,default",
 	} {
 		for _, s := range SitesOf(map[string]string{LabelWeb: label}) {
-			all = append(all, ServiceSite{service, &s})
+			all = append(all, ServiceSite{Service: service, Site: &s})
 		}
 	}
 	for url, want := range map[string]string{
@@ -133,7 +133,7 @@ func TestAuthErrorMarks(t *testing.T) {
 	var all []ServiceSite
 	label := "hush.test/hush:80 hush.test,status=404"
 	for _, s := range SitesOf(map[string]string{LabelWeb: label}) {
-		all = append(all, ServiceSite{"hush", &s})
+		all = append(all, ServiceSite{Service: "hush", Site: &s})
 	}
 	for url, advice := range map[string]string{
 		"http://hush:777/":           "only with 80: correct the URL's port",

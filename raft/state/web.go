@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -105,6 +106,12 @@ type AssignedWeb struct {
 	Settings WebSettings `json:"Settings"`
 	// Users has the result of ParseUsers for each Site.Auth. A site whose secret is missing admits nobody.
 	Users map[string]map[string]string `json:"Users,omitempty"`
+	// Inherits is View.InheritsGuards, and Open has the service's part of Cluster.OpenRoutes.
+	Inherits bool     `json:"Inherits,omitempty"`
+	Open     []string `json:"Open,omitempty"`
+	// Pools are the swarm's own addresses, if Service.AllowsByPool is set. The option allow then admits tasks only by a
+	// subnet that lies inside one of them.
+	Pools []netip.Prefix `json:"Pools,omitempty"`
 }
 
 // AssignedWeb returns the sites of a service for the nodes, nil if it has none.
@@ -113,8 +120,15 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 	if len(sites) == 0 {
 		return nil
 	}
-	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings()}
+	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: v.InheritsGuards()}
+	if c := v.Cluster(); c != nil && s.AllowsByPool {
+		w.Pools = append(slices.Clone(c.DefaultAddrPool), c.UniqueLocal())
+	}
+
 	for _, site := range sites {
+		if _, isOpen := slices.BinarySearch(v.OpenRoutes(), site.Route()); isOpen {
+			w.Open = append(w.Open, site.Route())
+		}
 		if site.Auth == "" || w.Users[site.Auth] != nil {
 			continue
 		}
@@ -126,6 +140,15 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 		}
 	}
 	return w
+}
+
+// UniqueLocal returns a swarm's part of the private IPv6 addresses (RFC 4193). It is derived from the swarm's ID, so
+// that two swarms almost never have the same.
+func (c *Cluster) UniqueLocal() netip.Prefix {
+	sum := sha256.Sum256([]byte(c.ID))
+	addr := [16]byte{0xfd}
+	copy(addr[1:6], sum[:])
+	return netip.PrefixFrom(netip.AddrFrom16(addr), 48)
 }
 
 // ServedSites calls each for the sites of all services, except those on standby whose route another service has.

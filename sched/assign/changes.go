@@ -3,6 +3,7 @@ package assign
 import (
 	"cmp"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -49,7 +50,7 @@ func (d *dirty) note(v state.View, c state.Change) {
 		}
 	case *state.Cluster:
 		old, _ := c.Old.(*state.Cluster)
-		if old == nil || !maps.Equal(old.Spec.Labels, o.Spec.Labels) {
+		if old == nil || !sameClusterForSites(old, o) {
 			d.noteSites(v, "")
 		}
 	case *state.Secret:
@@ -64,6 +65,12 @@ func (d *dirty) note(v state.View, c state.Change) {
 	for _, t := range tasks {
 		d.tasks[t.ID] = struct{}{}
 	}
+}
+
+// sameClusterForSites reports whether the rows of services with sites are the same with both versions of the swarm.
+func sameClusterForSites(a, b *state.Cluster) bool {
+	sameGuards := a.Level == b.Level && slices.Equal(a.OpenRoutes, b.OpenRoutes)
+	return sameGuards && maps.Equal(a.Spec.Labels, b.Spec.Labels) && slices.Equal(a.DefaultAddrPool, b.DefaultAddrPool)
 }
 
 // sameNodeForTasks reports whether the rows of a node's tasks are the same with both versions of the node.

@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -50,6 +51,10 @@ type Backend struct {
 	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
 	restoring bool
+	// guardChange is the kind of change that the copy makes. isPartOfDeploy is set if its changes are not checked one
+	// by one for lost guards, because their deploy is checked as a whole (site_guards.go).
+	guardChange    siteguard.Change
+	isPartOfDeploy bool
 	// isOtherClient is set in the copy that serves a client without egresslist.UserAgentToken (service_protection.go).
 	isOtherClient bool
 	// scope is set in the copy that serves a deployer (scope.go).
@@ -107,6 +112,9 @@ func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, 
 		ops, derr := b.decide(c, v, decide)
 		if derr != nil || len(ops) == 0 {
 			return derr
+		}
+		if ops, err = b.followGuards(v, ops); err != nil {
+			return err
 		}
 		if err := checkSizes(v, ops); err != nil {
 			return err

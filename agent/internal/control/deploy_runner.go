@@ -135,10 +135,11 @@ func (d *deployRunner) step(ctx context.Context, c Cluster, stack string) (moved
 		return false, nil
 	}
 	running := result.Deploys[0]
+	before := history[slices.IndexFunc(history, func(h *state.Deploy) bool { return h.Number == running.Number })]
 	entry := d.audit.entry(running, sw.Now)
 	var entries []ownapi.AuditEntry
 	for _, a := range result.Actions {
-		warnings, refusal := d.try(draft, a, running.Run.Scope)
+		warnings, refusal := d.try(draft, a, before)
 		switch {
 		case refusal == nil:
 		case a.Kind == deploy.KindService:
@@ -153,6 +154,11 @@ func (d *deployRunner) step(ctx context.Context, c Cluster, stack string) (moved
 		entries = append(entries, withAction(entry, a, refusal))
 		for _, text := range warnings {
 			deploy.Say(running, state.DeployMessage{Text: text, Note: true})
+		}
+	}
+	if len(result.Actions) > 0 {
+		if refusal := d.checkStepGuards(v, draft.store.View(), before); refusal != nil {
+			return true, d.commit(ctx, c, nil, deploy.Refused(history, sw, deploy.Action{}, refusal))
 		}
 	}
 	err = d.commit(ctx, c, draft.ops, result.Deploys...)
@@ -171,9 +177,10 @@ func (d *deployRunner) step(ctx context.Context, c Cluster, stack string) (moved
 	return true, err
 }
 
-// try carries out an action on the draft. limit is the scope of the user who submitted the deploy, if any. It does not
-// apply to an undo, which only restores what the service had before the deploy.
-func (d *deployRunner) try(draft *draftCluster, a deploy.Action, limit *state.Scope) (warnings []string, err error) {
+// try carries out an action of a deploy on the draft, within the scope of the user who submitted it, if any. The scope
+// does not apply to an undo, which only restores what the service had before the deploy.
+func (d *deployRunner) try(draft *draftCluster, a deploy.Action, of *state.Deploy) (warnings []string, err error) {
+	limit := of.Run.Scope
 	if a.Undoes {
 		limit = nil
 	}
@@ -181,6 +188,8 @@ func (d *deployRunner) try(draft *draftCluster, a deploy.Action, limit *state.Sc
 	b.Node = draftNode{b.Node, draft}
 	b.action = &a
 	b.restoring = a.NoHooks
+	b.isPartOfDeploy = true
+	b.guardChange = deploy.GuardChange(of)
 	b.ResolveImage = nil
 	switch {
 	case a.Kind == deploy.KindSecret:
@@ -189,6 +198,8 @@ func (d *deployRunner) try(draft *draftCluster, a deploy.Action, limit *state.Sc
 		return nil, b.RemoveConfig(a.ID)
 	case a.Do == deploy.Remove:
 		return nil, b.RemoveService(a.ID)
+	case a.Do == deploy.SetSites:
+		return nil, b.setSites(a)
 	}
 	spec := deploy.CloneSpec(a.Spec)
 	if a.Do == deploy.Create {

@@ -103,6 +103,9 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 		if err := deploy.Plan(planned, sw); err != nil {
 			return nil, apierr.Invalid("%w", err)
 		}
+		if err := b.checkDeployGuards(planned); err != nil {
+			return nil, err
+		}
 		for _, text := range kept {
 			deploy.Say(d, state.DeployMessage{Text: text, Note: true})
 			deploy.Say(planned, state.DeployMessage{Text: text, Note: true})

@@ -112,6 +112,8 @@ func withAction(e ownapi.AuditEntry, a deploy.Action, refusal error) ownapi.Audi
 	e.Object = a.Name
 	e.Status = http.StatusOK
 	switch {
+	case a.Do == deploy.SetSites:
+		e.Action = "service update"
 	case a.NoHooks:
 		e.Action = "service restore"
 	case a.Do == deploy.Create:

@@ -24,6 +24,10 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 	}
 	trial, branch := *b, cluster.Store().Branch()
 	trial.Node = trialNode{b.Node, &trialCluster{cluster, branch}}
+	if req.Stack != "" {
+		trial.isPartOfDeploy = true
+		answer.RefusedSites = b.dryRunGuards(branch.View(), req)
+	}
 	for i, c := range req.Changes {
 		if req.Stack != "" && !catchUp(b.visible(branch.View()), req.Stack, &c) {
 			continue

@@ -14,7 +14,8 @@ import (
 
 // keepInRollback gives the previous spec of a service the protections that it has got since. Whoever rolls back wants
 // the earlier version, and not an open port or a volume without copies. It returns a warning that names them.
-func keepInRollback(previous, present *swarm.ServiceSpec) (warning []string, _ error) {
+// guards is the result of keepGuards.
+func keepInRollback(previous, present *swarm.ServiceSpec, guards ...string) (warning []string, _ error) {
 	state.KeepProjectBinds(previous, present)
 	earlier := previous.Labels
 
@@ -41,13 +42,25 @@ func keepInRollback(previous, present *swarm.ServiceSpec) (warning []string, _ e
 	})
 	remedy := "`meshswarm service update --label-rm " + strings.Join(kept, " --label-rm ") + " " + present.Name + "`"
 
+	const guardRemedy = "add the site again with the option public (`meshswarm service update --web-add`)"
+
+	isUnchanged := state.SameJSON(previous, present)
 	switch {
-	case len(kept) > 0 && state.SameJSON(previous, present):
+	case isUnchanged && len(guards) > 0:
+		return nil, apierr.Invalid("a rollback of service %s would change nothing, because it keeps %s: to remove "+
+			"that, %s", present.Name, strings.Join(guards, ", "), guardRemedy)
+	case isUnchanged && len(kept) > 0:
 		return nil, apierr.Invalid("the last update of service %s only added protections, which a rollback keeps: to "+
 			"remove them, run %s", present.Name, remedy)
-	case len(nouns) > 0:
-		return warnings(fmt.Sprintf("service %s keeps its %s; to remove that, run %s", present.Name,
-			strings.Join(nouns, ", "), remedy)), nil
 	}
-	return nil, nil
+
+	if len(nouns) > 0 {
+		warning = append(warning, fmt.Sprintf("service %s keeps its %s; to remove that, run %s", present.Name,
+			strings.Join(nouns, ", "), remedy))
+	}
+	if len(guards) > 0 {
+		warning = append(warning, fmt.Sprintf("the rollback of service %s keeps %s; to remove that, %s", present.Name,
+			strings.Join(guards, ", "), guardRemedy))
+	}
+	return warning, nil
 }

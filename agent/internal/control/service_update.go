@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,7 +27,8 @@ const rollbackPrevious = "previous"
 func (b *Backend) UpdateService(
 	id string, version uint64, spec swarm.ServiceSpec, opts swarm.ServiceUpdateOptions, queryRegistry bool,
 ) (*swarm.ServiceUpdateResponse, error) {
-	if _, err := b.Manager(); err != nil {
+	cluster, err := b.Manager()
+	if err != nil {
 		return nil, err
 	}
 	if err := checkUpdateOptions(opts); err != nil {
@@ -47,6 +49,10 @@ func (b *Backend) UpdateService(
 	}
 	out := swarm.ServiceUpdateResponse{Warnings: warnings(digestWarning)}
 	rollback := opts.Rollback == rollbackPrevious
+	if rollback {
+		b = new(*b)
+		b.guardChange = siteguard.Rollback
+	}
 	if queryRegistry && !rollback {
 		pinWarning := b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts)))
 		out.Warnings = append(out.Warnings, warnings(pinWarning)...)
@@ -64,7 +70,7 @@ func (b *Backend) UpdateService(
 		}
 		var kept []string
 		if rollback {
-			kept, err = keepInRollback(&s.Spec, &old.Spec)
+			kept, err = keepInRollback(&s.Spec, &old.Spec, b.keepGuards(cluster.Store().View(), &s.Spec)...)
 		} else {
 			kept, err = b.keepProtection(&s.Spec, &old.Spec)
 		}

@@ -154,6 +154,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if err := checkSites(v, s, dryRun); err != nil {
 		return err
 	}
+	s.AllowsByPool = b.allowsByPool(v, s, old)
 	ports := newPorts(s, old)
 	if err := checkIngress(v, ports); err != nil {
 		return err
@@ -179,7 +180,7 @@ func (b *Backend) RemoveService(id string) error {
 		if opSize(updateOp(removed)) > state.MaxBatch-1<<10 { // the leader adds little
 			shrink(removed)
 		}
-		return []state.Op{updateOp(removed)}, nil
+		return append(b.leaveGuards(v, old), updateOp(removed)), nil
 	})
 	if err != nil {
 		return err

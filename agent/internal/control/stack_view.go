@@ -6,12 +6,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // stackView returns what a deploy sees of a stack.
 func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	sw := &deploy.Swarm{Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}}
+	sw.Sites = func() siteguard.Swarm { return siteguard.Of(v) }
 	tasks := newTaskView(v)
 	kept := map[string][]state.DataPath{}
 	for _, n := range v.Nodes() {

@@ -45,6 +45,7 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 		problems = append(problems, []reason.Message{problem, dnsProblem, taskProblem})
 		all = append(all, out)
 	})
+	open := describeGuards(v, all)
 	for i, site := range served {
 		var authProblem reason.Message
 		if site.AuthURL != "" {
@@ -52,10 +53,20 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 			authProblem = reason.FromError(err)
 		}
 		all[i].AuthProblem = authProblem.String()
-		all[i].Reasons = reason.TableOf(append(problems[i], authProblem)...)
+		openProblem := open[site.Route()].Why
+		all[i].OpenProblem = openProblem.String()
+		all[i].Reasons = reason.TableOf(append(problems[i], authProblem, openProblem)...)
 	}
 	slices.SortFunc(all, func(a, b ownapi.Site) int { return strings.Compare(a.Route, b.Route) })
 	return all
+}
+
+// OpenSites returns the sites that have an OpenProblem.
+func OpenSites(v state.View, now time.Time) []ownapi.Site {
+	if len(v.OpenRoutes()) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(ListSites(v, now), func(s ownapi.Site) bool { return s.OpenProblem == "" })
 }
 
 // wrongPort returns the warning about a task that listens elsewhere than on a site's port, if there is one.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,14 +12,16 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/internal/defaults"
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const webUsage = "HOST[/PATH]:PORT[,OPTION…], HOST,redirect=HOST or HOST[/PATH],status=CODE. Options: http, strip, " +
-	"h2c, tls, log, standby, sticky, compress, hsts, default, dns, timeout=DURATION, max-body=SIZE, rate=N/m, " +
-	`auth=SECRET, cert=SECRET, key=SECRET, allow=SUBNET, header="NAME:VALUE", request-header="NAME:VALUE", ` +
-	"auth-url=URL, auth-header=NAME"
+	"h2c, tls, log, standby, sticky, compress, hsts, default, dns, public, timeout=DURATION, max-body=SIZE, " +
+	`rate=N/m, auth=SECRET, cert=SECRET, key=SECRET, allow=SUBNET, header="NAME:VALUE", ` +
+	`request-header="NAME:VALUE", auth-url=URL, auth-header=NAME`
 
 // changeSites removes sites from a service by their routes, and adds others. A new site replaces an old one with the
 // same route.
@@ -43,9 +46,7 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []stri
 		}
 		sites = slices.Delete(sites, i, i+1)
 	}
-	if warnings, err = droppedOptions(sites, added); err != nil {
-		return nil, err
-	}
+	warnings = droppedOptions(sites, added)
 	delete(spec.Labels, state.LabelWeb)
 	sites = state.MergeSites(sites, added...)
 	if len(sites) > 0 {
@@ -57,58 +58,64 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []stri
 	return warnings, nil
 }
 
-// droppedOptions warns about the options that no longer apply to a route when added sites take it over. Dropping allow
-// or auth-url is an error.
-func droppedOptions(sites, added []state.Site) (warnings []string, err error) {
+// droppedOptions warns about the options that added sites drop from the sites that they replace.
+func droppedOptions(sites, added []state.Site) (warnings []string) {
 	for _, now := range added {
 		was := SiteFor(now, sites)
-		if was == nil {
+		if was == nil || was.Path != now.Path {
 			continue
 		}
-		lacks, both := now.Inherit(*was)
-		text := fmt.Sprintf("--web-add replaces the whole site %s, which drops %s", now.Route(),
+
+		earlier := *was
+		if now.Public { // the guards go on purpose
+			earlier.Allow, earlier.Auth = "", ""
+			earlier.AuthURL, earlier.AuthHeaders = "", ""
+		}
+
+		lacks, both := now.Inherit(earlier)
+		if lacks == nil {
+			continue
+		}
+
+		text := fmt.Sprintf("warning: --web-add replaces the whole site %s, which drops %s", now.Route(),
 			strings.Join(lacks, ", "))
 		if both != now {
 			text += ". For the old and the new options, write\n    --web-add " + shellWord(both.String())
 		}
-		switch guards := LostGuards(*was, now); {
-		case was.Path != now.Path && guards != nil && now.Redirect == "":
-			warnings = append(warnings, notInherited(*was, now))
-		case was.Path != now.Path || lacks == nil:
-		case now.Port != 0 && dropsAllowOrAuthURL(*was, now):
-			return nil, fmt.Errorf("%s\nTo remove %s on purpose, write\n    --web-rm %s --web-add %s", text,
-				strings.Join(guards, " and "), shellWord(now.Route()), shellWord(now.String()))
-		default:
-			warnings = append(warnings, "warning: "+text)
-		}
-	}
-	return warnings, nil
-}
-
-func notInherited(above, site state.Site) string {
-	return fmt.Sprintf("warning: %s does not inherit %s of %s: each site has only its own options", site.Route(),
-		strings.Join(LostGuards(above, site), " and "), above.Route())
-}
-
-// OpenedPaths warns of each new site that is open to visitors whom the site above it keeps out.
-func OpenedPaths(before, after []state.Site) (warnings []string) {
-	for _, site := range after {
-		hasRoute := func(other state.Site) bool { return other.Route() == site.Route() }
-		if slices.ContainsFunc(before, hasRoute) || site.Redirect != "" || site.Standby {
-			continue
-		}
-		above := SiteFor(site, slices.DeleteFunc(slices.Clone(after), hasRoute))
-		if above != nil && above.Status == 0 && LostGuards(*above, site) != nil {
-			warnings = append(warnings, notInherited(*above, site))
-		}
+		warnings = append(warnings, text)
 	}
 	return warnings
 }
 
-func dropsAllowOrAuthURL(was, now state.Site) bool {
-	dropsAllow := was.Allow != "" && now.Allow == ""
-	dropsAuthURL := was.AuthURL != "" && now.AuthURL == ""
-	return dropsAllow || dropsAuthURL
+// checkOldSwarmGuards refuses added sites that take a guard from a URL, in a swarm of the last release, whose leader
+// would accept them. It has no option public, so the user removes the site in the same update instead.
+func checkOldSwarmGuards(
+	ctx context.Context, node *client.Client, present swarm.ServiceSpec, add, remove []string,
+) error {
+	present.Labels = maps.Clone(present.Labels)
+	if _, err := changeSites(&present, nil, remove); err != nil {
+		return err
+	}
+	before := siteguard.Swarm{}.With(&present)
+
+	if _, err := changeSites(&present, add, nil); err != nil {
+		return err
+	}
+	losses := siteguard.Losses(before, before.With(&present), siteguard.Request)
+
+	i := slices.IndexFunc(losses, func(l siteguard.Loss) bool { return l.Was.Route() == l.Now.Route() })
+	if i < 0 {
+		return nil
+	}
+
+	level, err := ownapi.New(node).Level(ctx)
+	if err != nil || feature.InheritedGuards.At(level) {
+		return err
+	}
+
+	l := losses[i]
+	return fmt.Errorf("site %s would lose %s: keep that, or remove it on purpose with --web-rm %s --web-add %s",
+		l.URL(), l.Options(), shellWord(l.URL()), shellWord(l.Now.String()))
 }
 
 func shellWord(text string) string {
@@ -128,26 +135,6 @@ func SiteFor(other state.Site, sites []state.Site) (found *state.Site) {
 		}
 	}
 	return found
-}
-
-// LostGuards names the access restrictions that a site had in was, and no longer has in now.
-func LostGuards(was, now state.Site) (lost []string) {
-	if now.Status != 0 {
-		return nil // it keeps everybody out
-	}
-	if was.Status != 0 {
-		lost = append(lost, "the fixed status")
-	}
-	if was.Auth != "" && now.Auth == "" {
-		lost = append(lost, "the password")
-	}
-	if was.Allow != "" && now.Allow == "" {
-		lost = append(lost, "the allow list")
-	}
-	if was.AuthURL != "" && now.AuthURL == "" {
-		lost = append(lost, "the forward authentication")
-	}
-	return lost
 }
 
 // CheckSites checks the sites as they would be after specs are applied and the removed services are gone. It refuses a

@@ -22,7 +22,7 @@ const maxCheck = 4 << 20
 // nothing.
 func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	var steps []planStep
-	request := ownapi.DryRunRequest{Stack: plan.stack.Name}
+	request := ownapi.DryRunRequest{Stack: plan.stack.Name, Sites: plan.listedSites(), Restores: plan.restores != nil}
 	for _, s := range plan.steps {
 		if s.change == nil {
 			continue
@@ -35,7 +35,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		steps = append(steps, s)
 		request.Changes = append(request.Changes, change)
 	}
-	if len(steps) == 0 {
+	if len(steps) == 0 && request.Sites == nil {
 		return nil
 	}
 	body, err := json.Marshal(request)
@@ -50,12 +50,13 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return plan.refusalErrors(steps, answer.Refused)
+	return plan.refusalErrors(steps, answer)
 }
 
 // refusalErrors returns an error with everything that the managers refused, each with its place in the files. It omits
 // what only follows from another refusal, such as a service whose network was refused.
-func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal) error {
+func (plan *stackPlan) refusalErrors(steps []planStep, answer ownapi.DryRunResponse) error {
+	refused := answer.Refused
 	missing := map[string]bool{}
 	for _, r := range refused {
 		missing[steps[r.Change].kind+" "+steps[r.Change].name] = true
@@ -76,7 +77,7 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 		text := strings.TrimPrefix(r.Message, step.kind+" "+step.name+": ")
 		errs = append(errs, errors.New(place+step.object()+": "+text))
 	}
-	errs = append(errs, plan.renameHints(refused)...)
+	errs = slices.Concat(errs, plan.guardErrors(answer.RefusedSites), plan.renameHints(refused))
 	if len(errs) > 0 {
 		errs = append(errs, errors.New("nothing was changed"))
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
 
 // DeployCommand is `meshswarm deploy` and `meshswarm stack deploy`.
@@ -189,8 +188,7 @@ func (plan *stackPlan) review(ctx context.Context) error {
 	for _, loss := range plan.losses() {
 		plan.p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
 	}
-	plan.p.Warn(service.OpenedPaths(plan.sites()))
-	return nil
+	return plan.warnOfLostGuards(ctx)
 }
 
 // withRefusals adds to a stack's errors what the managers would refuse, so that one run reports all.

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -120,12 +121,14 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	if err := checkLevel(ctx, plan.node); err != nil {
+	level, err := ownapi.New(plan.node).Level(ctx)
+	if err != nil {
 		return err
 	}
 	plan.defaults = plan.restoredDefaults()
 	plan.safe = plan.defaults.Safe
 	plan.restoreServices(tasks)
+	plan.keepGuards(level)
 	if err := plan.orderServices(ctx); err != nil {
 		return err
 	}
@@ -266,7 +269,7 @@ func (plan *stackPlan) keepRotated(spec *swarm.ServiceSpec) (kept []string) {
 	for i := range sites {
 		sites[i] = sites[i].WithSecrets(rename)
 	}
-	deploy.SetSitesOf(spec, sites)
+	siteguard.SetSites(spec, sites)
 	slices.Sort(kept)
 	return slices.Compact(kept)
 }

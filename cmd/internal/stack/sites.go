@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -112,11 +111,8 @@ func siteLosses(before, after []state.Site) (losses []loss) {
 		switch {
 		case was.Standby:
 			continue
-		case now != nil && now.Redirect == "" && service.LostGuards(was, *now) != nil:
-			l.what = strings.Join(service.LostGuards(was, *now), " and ") + " of " + was.Route()
-			if now.Auth == "" && now.Allow == "" && now.AuthURL == "" {
-				l.what += ", which is then open to all"
-			}
+		case was.Status != 0 && now != nil && now.Port != 0:
+			l.what = "the fixed status of " + was.Route()
 		case now == nil || now.Path != was.Path:
 			l.what = "the site " + was.Route()
 			l.protection = false

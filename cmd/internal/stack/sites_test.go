@@ -31,18 +31,12 @@ func TestSiteLosses(t *testing.T) {
 		{admin, "a.test/admin:80,auth=others", ""},
 		{shop, "a.test:80,http", "HTTPS from a.test;"},
 		{shop, "b.test:80", "the site a.test; to keep it, list a.test:80 under x-web"},
-		{shop + admin, shop, "the password of a.test/admin, which is then open to all"},
-		{admin, "a.test/admin:80", "the password of a.test/admin,"},
 		{admin, "a.test/adm:80", "the site a.test/admin;"},
 		{admin, "a.test:80,auth=users", "the site a.test/admin;"},
-		{admin, "a.test:80,auth=users a.test/admin:80", "the password of"},
-		{"a.test:80,allow=::1", "a.test:80,allow=::2", ""},
-		{"a.test/a:80,allow=::1", shop, "the allow list of a.test/a, which is then open to all"},
-		{shop + " a.test/m,status=404", shop, "the fixed status of a.test/m, which is then open to all"},
+		{shop + " a.test/m,status=404", shop, "the fixed status of a.test/m;"},
 		{admin, "a.test/admin,status=404", ""},
 		{"a.test:80,rate=9/m", shop, "the rate limit of a.test;"},
 		{"a.test:80,rate=9/m", "a.test:80,rate=99/m", ""},
-		{"a.test:80,allow=::1,auth-url=http://b", "a.test:80,auth=u", "list and the forward authentication of a.test;"},
 	} {
 		var got []string
 		for _, l := range siteLosses(sites(c.before), sites(c.after)) {

@@ -4,6 +4,7 @@ package web
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -75,7 +76,7 @@ func listCommand(p *command.Program) *cli.Command {
 			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",
 				"Certificate": "CERTIFICATE", "Expires": "EXPIRES", "State": "STATE", "Problem": "PROBLEM",
-				"Addresses": "ADDRESSES", "MaxBody": "MAX BODY", "Rate": "RATE",
+				"Addresses": "ADDRESSES", "MaxBody": "MAX BODY", "Rate": "RATE", "Guards": "GUARDS",
 			}}}
 			table := siteTable
 			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Addresses != nil }) {
@@ -86,6 +87,9 @@ func listCommand(p *command.Program) *cli.Command {
 			}
 			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Rate != "" }) {
 				table = strings.Replace(table, "{{.Certificate}}", "{{.Rate}}\t{{.Certificate}}", 1)
+			}
+			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Guards != nil }) {
+				table += "\t{{.Guards}}"
 			}
 			return output.Table(list.Formatter(p, table, ""), header, all,
 				func(s ownapi.Site) formatter.SubContext { return &siteRow{s: s, all: all} })
@@ -148,6 +152,18 @@ func (r *siteRow) Rate() string {
 	return ""
 }
 
+// Guards are the options allow, auth and auth-url that apply. One that comes from a site above names that site.
+func (r *siteRow) Guards() string {
+	var all []string
+	for _, option := range slices.Sorted(maps.Keys(r.s.Guards)) {
+		if from := r.s.Guards[option]; from != r.s.Route {
+			option += " (" + from + ")"
+		}
+		all = append(all, option)
+	}
+	return health.OneLine(strings.Join(all, ", "))
+}
+
 func (r *siteRow) Certificate() string {
 	switch r.s.Source {
 	case state.SourceSwarm:
@@ -175,6 +191,9 @@ func (r *siteRow) Problem() string {
 	}
 	if r.s.AuthProblem != "" {
 		all = append(all, r.s.AuthProblem)
+	}
+	if r.s.OpenProblem != "" {
+		all = append(all, "it "+r.s.OpenProblem)
 	}
 	if r.s.TaskProblem != "" {
 		all = append(all, r.s.TaskProblem)

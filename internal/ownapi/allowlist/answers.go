@@ -123,7 +123,7 @@ const (
 	runFields  = `{Iteration Due Started Ended Error:t ExitCode =Reasons}`
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
-		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Rate Wildcard =Reasons`
+		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Rate Wildcard Guards OpenProblem:t =Reasons`
 
 	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
@@ -152,6 +152,7 @@ const (
 		LostChanges{Count Uncertain Since Repaired}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
+		OpenSites{` + siteFields + `}
 		TroubledSites{` + siteFields + `} TroubledRecords{*{Zone Addresses Problem:t Command:t Unused =Reasons}}
 		LoneImages{Image NodeID Error:t =Reasons} RefusedLogins{ServiceID Error:f}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`

@@ -57,7 +57,7 @@ func attaches(target, aliases string) string {
 // testSwarm has the stacks shop and shop_eu, what a removed stack shop_old has left, and further objects.
 func testSwarm(t *testing.T, more ...state.Object) state.View {
 	t.Helper()
-	cluster := &state.Cluster{DataPathPort: 4789, Spec: swarm.Spec{
+	cluster := &state.Cluster{Level: state.Level, DataPathPort: 4789, Spec: swarm.Spec{
 		Annotations: swarm.Annotations{Labels: map[string]string{
 			state.LabelWebHTTPPort: "8000", state.LabelMetrics: "9323", state.LabelACMEBinding: "id:shop_eab",
 		}},
@@ -313,6 +313,15 @@ func TestWhatIsGiven(t *testing.T) {
 		"a path on its own host":  {site("own.test:80"), "shop_b", "shop", site("own.test/b:80"), ""},
 		"a path on a shared host": {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/b:80"), "domain"},
 		"a rate on a shared host": {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,rate=1/h"), "domain"},
+		"public on a shared host": {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,public"), "domain"},
+		"public on its own host":  {site("own.test:80"), "shop_web", "shop", site("own.test:80,public"), ""},
+		"a guard in place of another's": {
+			site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,auth-url=http://shop.test"), "domain",
+		},
+		"a guard beside another's": {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,allow=::1"), ""},
+		"a guard above another's path": {
+			site("taken.preview.test:80"), "shop_web", "shop", site("taken.preview.test:80,allow=::1"), "domain",
+		},
 		"a shared host's certificate": {
 			site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,cert=shop_a"), "domain",
 		},

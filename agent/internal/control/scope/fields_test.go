@@ -115,7 +115,7 @@ func TestOtherFields(t *testing.T) {
 		{ownapi.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial`},
 		{state.NodeCheck{}, `Paths Tasks Images Volumes Devices`}, // agent/api drops Devices
 		{state.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
-			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate`},
+			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate Public`},
 	} {
 		for _, field := range reflect.VisibleFields(reflect.TypeOf(c.value)) {
 			if !field.Anonymous && !slices.Contains(strings.Fields(c.decided), field.Name) {

@@ -52,8 +52,8 @@ func (c *Checker) siteUses(s *swarm.ServiceSpec) (uses []use) {
 	return uses
 }
 
-// hostUse returns the use of a site's host. Sites on one host share its cookies and its certificate, and a
-// rate also applies to the paths below its site.
+// hostUse returns the use of a site's host. Sites on one host share its cookies and its certificate. A rate and the
+// guards also apply to the paths below their site, and the option public escapes those of the sites above.
 func (c *Checker) hostUse(site state.Site) use {
 	u := use{key: webKey, item: site.Host, what: "the domain " + site.Host, shared: true}
 	if !c.hasDomain(site.Host) {
@@ -66,9 +66,46 @@ func (c *Checker) hostUse(site state.Site) use {
 	if u.why == "" {
 		u.why = taken
 	}
-	u.id, u.leadsOut = identity(kindHost, site.Route(), site.Cert, site.Key, site.DNS, site.HTTP, site.Rate), true
+	u.id = identity(kindHost, site.Route(), site.Cert, site.Key, site.DNS, site.HTTP, site.Rate, c.sharedGuards(site))
+	u.leadsOut = true
 	return u
 }
+
+// sharedGuards returns the options with which a site on a shared host affects the guards of other stacks. Its own allow
+// or auth-url counts if it replaces theirs, and if their paths inherit it. The users of auth are in a secret that the
+// deployer may change anyway.
+func (c *Checker) sharedGuards(site state.Site) string {
+	if !c.v.InheritsGuards() {
+		return ""
+	}
+
+	var allow state.Lines
+	var authURL string
+	var hasAuth bool
+	for _, s := range c.v.Services() {
+		if c.owns(s.Spec.Labels) {
+			continue
+		}
+
+		for _, other := range s.Sites() {
+			isBelow := covers(site.Host, other.Host) && other.Path != "" && isAbove(site, other)
+			replaces := covers(other.Host, site.Host) && isAbove(other, site)
+			if isBelow || (replaces && other.Allow != "") {
+				allow = site.Allow
+			}
+			if isBelow || (replaces && other.AuthURL != "") {
+				authURL = site.AuthURL
+			}
+			if isBelow || (replaces && other.Auth != "") {
+				hasAuth = site.Auth != ""
+			}
+		}
+	}
+	return identity("guards", site.Public, allow, authURL, hasAuth)
+}
+
+// isAbove reports whether the path of a is that of b, or a prefix of it.
+func isAbove(a, b state.Site) bool { return strings.HasPrefix(b.Path+"/", a.Path+"/") }
 
 // isOwnAuthURL reports whether only a site of the scope can answer an auth-url. Nodes would pass another site's answer
 // on to the client, past that site's own guards.
@@ -116,7 +153,7 @@ func unlistedOptions(s state.Site) string {
 		Standby: s.Standby, Redirect: s.Redirect, Auth: s.Auth, Cert: s.Cert, Key: s.Key, TLS: s.TLS, Sticky: s.Sticky,
 		Timeout: s.Timeout, Compress: s.Compress, HSTS: s.HSTS, Headers: s.Headers, RequestHeaders: s.RequestHeaders,
 		Allow: s.Allow, AuthURL: s.AuthURL, AuthHeaders: s.AuthHeaders, DNS: s.DNS, Status: s.Status,
-		MaxBody: s.MaxBody, Rate: s.Rate,
+		MaxBody: s.MaxBody, Rate: s.Rate, Public: s.Public,
 	}
 	if free == s {
 		return ""

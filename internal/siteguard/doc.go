@@ -1,0 +1,14 @@
+// Package siteguard decides what a change of sites does to their guards: the options allow, auth and auth-url.
+// state.GuardsOf says which guards apply at one moment, and this package compares two moments.
+//
+// The rule is about URLs, so it covers every way to lose a guard: a dropped option, a removed site above a path, a
+// removed path whose requests fall to a wider site, a route that moves to another service, and a redirect.
+//
+//   - swarm.go has the sites of all services, and finds the site that serves a URL.
+//   - loss.go finds the URLs that a change would open. The leader refuses such a request.
+//   - keep.go corrects a change instead. That is for rollbacks, and for the steps of a deploy, which are not refused.
+//   - anticipate.go gives paths the guards of a deploy's end while it runs.
+//   - open.go has the routes from before guards were inherited, which stay open until their owner decides.
+//
+// All functions are pure.
+package siteguard
