@@ -211,10 +211,10 @@ func (d *daemon) newAPI() (*api.Server, error) {
 
 // refusals implements api.Member.Refusals.
 func (m *membership) refusals(serviceID string) (all []ownapi.RefusedDestination) {
-	for _, r := range m.plane.Firewall.Refusals(serviceID) {
+	for _, r := range m.plane.Refusals(serviceID) {
 		all = append(all, ownapi.RefusedDestination{
 			Host: r.Host, Addr: r.Addr, Private: r.Private, Port: r.Port, Protocol: r.Protocol,
-			Count: r.Count, Last: r.Last,
+			Count: r.Count, Last: r.Last, Machine: r.Machine, StillOpen: r.StillOpen,
 		})
 	}
 	return all

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 )
 
 // maxEngineDir is the longest path of the engine's directory: the system allows 107 bytes for the path of a socket, and
@@ -33,7 +34,9 @@ type builtin struct {
 }
 
 // newBuiltin opens the built-in engine of a data directory. Nothing runs yet. ociRuntime is Flags.OCIRuntime.
-func newBuiltin(dataDir, version, ociRuntime string, public engine.PublicNetwork, log *slog.Logger) (*builtin, error) {
+func newBuiltin(
+	dataDir, version, ociRuntime string, present func() *firewall.Firewall, log *slog.Logger,
+) (*builtin, error) {
 	if ociRuntime == config.RuntimeBuiltin {
 		ociRuntime = ""
 	}
@@ -49,7 +52,7 @@ func newBuiltin(dataDir, version, ociRuntime string, public engine.PublicNetwork
 		Version:           version,
 		Logger:            log,
 		Egress:            dataplane.ServeEgress,
-		Public:            public,
+		Firewall:          present,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("built-in container engine: %w", err)
@@ -176,7 +179,7 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 	if err := config.KeepRuntime(dataDir, c); err != nil {
 		return fmt.Errorf("keep the choice of the runtime: %w", err)
 	}
-	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.publicNetwork(), d.cfg.Logger); err == nil {
+	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.firewall, d.cfg.Logger); err == nil {
 		d.builtin.runtime = c
 	}
 	return err

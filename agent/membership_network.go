@@ -58,10 +58,11 @@ func (m *membership) buildNetwork() (err error) {
 	m.siteKeys = m.newKeyring()
 	m.requests = requestlog.New(m.logStore)
 	m.plane, err = dataplane.New(dataplane.Config{
-		Settings: m.settings,
-		NodeID:   m.nodeID,
-		Seal:     m.seal,
-		Sockets:  m.sockets,
+		Settings:  m.settings,
+		NodeID:    m.nodeID,
+		Seal:      m.seal,
+		Sockets:   m.sockets,
+		HTTPProxy: m.dialer.proxy.URL,
 		Relays: relay.ClientConfig{
 			Relays: func() []string { return m.managers.withRelay() },
 			Dial:   m.client.DialRelay,

@@ -160,7 +160,7 @@ func newDaemon(ctx context.Context, cfg config.Config) (*daemon, error) {
 	}
 	d.stackBuilder = &stackBuilder{
 		dataDir: d.cfg.DataDir, outer: d.engine, outerIsBuiltin: d.builtin != nil, log: d.cfg.Logger,
-		public: d.publicNetwork(),
+		firewall: d.firewall,
 	}
 	if cfg.Parent != nil {
 		d.upgrader = newUpgrader(d)

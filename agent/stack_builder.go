@@ -28,7 +28,7 @@ type stackBuilder struct {
 	outer   *client.Client
 	// outerIsBuiltin is set if outer is the built-in engine, which then builds the images itself.
 	outerIsBuiltin bool
-	public         engine.PublicNetwork
+	firewall       func() *firewall.Firewall
 	log            *slog.Logger
 
 	mu      sync.Mutex
@@ -37,14 +37,12 @@ type stackBuilder struct {
 	closed  bool
 }
 
-// publicNetwork returns what the builds of confined deployers may reach.
-func (d *daemon) publicNetwork() dataplane.PublicNetwork {
-	return func() *firewall.Firewall {
-		if m := d.membership(); m != nil {
-			return m.plane.Firewall
-		}
-		return nil
+// firewall returns what decides where builds may connect. That of a member knows the other nodes.
+func (d *daemon) firewall() *firewall.Firewall {
+	if m := d.membership(); m != nil {
+		return m.plane.Firewall
 	}
+	return dataplane.FirewallWithoutSwarm(d.sockets, d.cfg.Logger)
 }
 
 func (s *stackBuilder) dir() string { return filepath.Join(s.dataDir, datadir.Build) }
@@ -90,7 +88,8 @@ func (s *stackBuilder) startLocked() error {
 		}
 	}
 	e, err := engine.New(engine.Config{
-		Dir: dir, Runtime: runtime, Logger: s.log, Egress: dataplane.ServeEgress, Public: s.public, Outer: s.outer,
+		Dir: dir, Runtime: runtime, Logger: s.log, Outer: s.outer,
+		Egress: dataplane.ServeEgress, Firewall: s.firewall,
 	})
 	if err != nil {
 		return err

@@ -96,6 +96,9 @@ func (m nodeMeter) describe(r *stats.Report) {
 		}
 		r.Shortages = append(r.Shortages, shortage)
 	}
+	for _, p := range m.plane.MachinePorts() {
+		r.MachinePorts = append(r.MachinePorts, ownapi.MachinePort(p))
+	}
 	paths := m.plane.Paths()
 	for id, n := range m.plane.Assignments.Get().Nodes {
 		switch {

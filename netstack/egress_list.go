@@ -3,23 +3,29 @@ package netstack
 import (
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/meshswarm/meshswarm/internal/firewall"
+	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
 // A verdict says what becomes of a task's connection to the outside, or to a site.
 type verdict struct {
 	// closed is set if no task may make such a connection, and unlisted if only the task's egress list forbids it.
 	closed, unlisted bool
+	// machine is about a destination that neither of those forbids.
+	machine firewall.MachineVerdict
 	// site is set if the node's sites serve the connection.
 	site func(net.Conn)
 	pass firewall.Pass
 }
 
-func (v verdict) allows() bool { return !v.closed && !v.unlisted }
+func (v verdict) allows() bool {
+	return !v.closed && !v.unlisted && v.machine != firewall.MachineRefused
+}
 
-// judge applies the rules for all tasks, and then the task's list, which can therefore only forbid. last is the pass of
-// a connection that is open already.
+// judge applies the rules for all tasks, the task's list, and the rule for its own machine. Each can only forbid. last
+// is the pass of a connection that is open already.
 func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
 	t := e.tables()
 	var v verdict
@@ -27,15 +33,16 @@ func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last
 		v.site = t.siteServer(src, dst)
 	}
 	leaves := mayLeave(t, src, dst.Addr()) && e.mayLeaveIPv6Only(src, dst.Addr())
-	leaves = leaves && !e.run.proxy.standIns.has(dst.Addr())
+	leaves = leaves && !e.run.proxy.standIns.has(dst.Addr()) && !e.isMetadata(dst)
 	filter, attached := e.run.proxy.filterOf(src)
 	if !attached || (!leaves && v.site == nil) {
 		return verdict{closed: true}
 	}
+	to := e.destination(dst)
 	if protocol != "tcp" && filter.List() == nil {
+		v.machine = filter.CheckMachine(protocol, to)
 		return v // a pass would cost each datagram a look-up
 	}
-	to := e.destination(dst)
 	pass, listed := filter.Check(to, last)
 	switch serve := t.SitePorts[dst.Port()]; {
 	case listed:
@@ -45,12 +52,22 @@ func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last
 	default:
 		return verdict{unlisted: true}
 	}
+
+	if v.site == nil && protocol == "tcp" && t.isWebPort(dst.Port()) && filter.ReachesSitesAt(to) {
+		v.site = t.SitePorts[dst.Port()]
+	}
+	if v.site == nil {
+		v.machine = filter.CheckMachine(protocol, to)
+	}
 	return v
 }
 
 // admit is judge for what a task has sent. It counts and records a refusal.
 func (e *egress) admit(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
 	v := e.judge(src, dst, protocol, last)
+	if v.machine != firewall.MachineAllowed {
+		e.recordMachine(src, dst, protocol, v.machine)
+	}
 	if v.allows() {
 		return v
 	}
@@ -59,6 +76,26 @@ func (e *egress) admit(src netip.Addr, dst netip.AddrPort, protocol string, last
 		filter.Refuse(protocol, e.destination(dst))
 	}
 	return v
+}
+
+// recordMachine records a task's use of a port of its own machine. A published port needs no entry: it is closed only
+// because it has no task yet, or for a cause that the node reports anyway.
+func (e *egress) recordMachine(src netip.Addr, dst netip.AddrPort, protocol string, v firewall.MachineVerdict) {
+	isPublished := slices.ContainsFunc(e.tables().Ports, func(p Port) bool {
+		isThere := len(p.At) == 0 || slices.Contains(p.At, dst.Addr())
+		return p.Port == dst.Port() && p.Protocol == protocol && isThere && p.Serve == nil
+	})
+	if filter, _ := e.run.proxy.filterOf(src); filter != nil && !isPublished {
+		filter.RecordMachine(protocol, e.destination(dst), v)
+	}
+}
+
+// isMetadata reports whether a destination is a cloud's metadata service, also behind the machine's NAT64.
+func (e *egress) isMetadata(to netip.AddrPort) bool {
+	if behind := e.destination(to).Behind; behind.IsValid() {
+		to = netip.AddrPortFrom(behind, to.Port())
+	}
+	return packet.IsMetadata(to)
 }
 
 // destination adds to an address where the machine's NAT64 leads.

@@ -31,6 +31,12 @@ func (t *tables) isSite(name string) bool {
 	return t.SiteHosts[name] || t.SiteHosts["*."+rest]
 }
 
+// isWebPort reports whether the nodes open a port of their machines for sites. SitePorts has further ones.
+func (t *tables) isWebPort(port uint16) bool {
+	return t.SitePorts[port] != nil &&
+		slices.ContainsFunc(t.Ports, func(p Port) bool { return p.Port == port && p.Serve != nil })
+}
+
 // siteServer returns the handler for a task's connection to a site port of its gateway, or nil. Sites lead out of a
 // network, so tasks in internal networks cannot use them.
 func (t *tables) siteServer(src netip.Addr, dst netip.AddrPort) func(net.Conn) {

@@ -180,6 +180,7 @@ func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
 	siteguard.KeepInRollback(u.b.view, &c.Spec)
 	c.Rebalance, c.PreStart = nil, nil
 	c.RegistryAuth, c.PreviousRegistryAuth = c.PreviousRegistryAuth, ""
+	c.Machine = c.Machine.RolledBack(c.SpecVersion)
 	c.SpecVersion++
 	var revisions []*state.Revision
 	for _, r := range s.revisions {

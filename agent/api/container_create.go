@@ -167,6 +167,8 @@ func (s *containerServer) attached(
 		Hostname: r.Hostname,
 		Hosts:    h.ExtraHosts,
 		Sysctls:  map[string]string{},
+
+		MachineClosed: true,
 	}
 	if r.Domainname != "" && r.Hostname != "" {
 		a.Hostname = r.Hostname + "." + r.Domainname

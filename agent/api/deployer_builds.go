@@ -55,6 +55,9 @@ func (s *Server) buildForDeployer(
 	if scope.ConfinementOf(v, stack).PublicOnly {
 		query.Set("egress", egresslist.Public)
 	}
+	if err := approveBuildHosts(v, stack, query); err != nil {
+		return err
+	}
 	builder, err := s.openEngine(s.cfg.StackBuilder.Open())
 	if err != nil {
 		return apierr.Unavailable("start this node's builder for deployers: %w", err)
@@ -74,6 +77,19 @@ func (s *Server) buildForDeployer(
 		"X-Registry-Config": {r.Header.Get("X-Registry-Config")},
 	}
 	return builder.proxyBuild(ctx, w, out, vars, nil)
+}
+
+// approveBuildHosts tells the builder which of a deployer's extra hosts may open the machine's ports.
+func approveBuildHosts(v state.View, stack string, query url.Values) error {
+	approved := scope.ApprovedHosts(v, stack, query["extrahosts"])
+	asksForMachine := slices.Contains(egresslist.HostAddresses(query["extrahosts"]), egresslist.HostGateway)
+	if asksForMachine && !slices.Contains(approved, egresslist.HostGateway) {
+		return apierr.Forbidden("build.extra_hosts: access to the node's machine needs an admin, who has to deploy "+
+			"a service of stack %s with `%s` once", stack, egresslist.MachineLine)
+	}
+
+	query["approvedhosts"] = approved
+	return nil
 }
 
 // cacheOf names the cache of a deployer's build. The stacks that a user has by the same pattern share one, so that a

@@ -163,6 +163,7 @@ func TestDeployerBuildOptions(t *testing.T) {
 		"t=postgres:15", "t=meshswarm.alt/shop_eu/web.alt", "t=meshswarm.alt/preview-1/web.alt",
 		"t=shared.meshswarm.alt/web.alt",
 		"stack=shop_eu", "cache=shop_eu", "egress=any", "networkmode=host",
+		"extrahosts=a:host-gateway", "approvedhosts=host-gateway",
 		"networkmode=container:x", "networkmode=none&networkmode=host",
 		`ulimits=[{"Name":"rtprio"}]`, "ulimits=x", "remote=http://127.0.0.1/", "session=x", "buildid=x", "outputs=[]",
 		"cgroupparent=/", "securityopt=x", "isolation=x", "squash=1", "memswap=-1", "cpushares=1", "cpusetcpus=0",

@@ -31,6 +31,9 @@ const (
 func AttachmentSpec(a state.AttachedContainer) swarm.TaskSpec {
 	labels := map[string]string{sandboxLabel: a.Sandbox, startedLabel: a.Started}
 	maps.Copy(labels, a.PublishAt)
+	if a.MachineClosed {
+		labels[state.LabelMachineClosed] = "true"
+	}
 	for id, name := range a.Interfaces {
 		labels[interfaceLabel+id] = name
 	}

@@ -17,6 +17,7 @@ func TestGolden(t *testing.T) {
 	attached.Container, attached.Started = "Container", "Started"
 	attached.Networks, attached.Ports = nil, nil   // these are not in the container's spec
 	attached.Local, attached.Interfaces = nil, nil // only the node that wrote them reads them
+	attached.MachineClosed = false                 // likewise
 	goldentest.CheckValue(t, "attachment", goldentest.Codec[state.AttachedContainer]{
 		Encode: func(a state.AttachedContainer) ([]byte, error) { return json.Marshal(AttachmentSpec(a)) },
 		Decode: func(data []byte) (state.AttachedContainer, error) {

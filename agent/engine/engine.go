@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
 	"github.com/meshswarm/meshswarm/agent/internal/node/ctxhttp"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 )
 
 // Config is what an Engine needs.
@@ -35,19 +35,12 @@ type Config struct {
 	Logger            *slog.Logger
 	// Egress connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
 	// have no network.
-	Egress func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
-	// Public is Egress for the builds that are confined to public addresses. Without it, they fail.
-	Public PublicNetwork
+	Egress func(ctx context.Context, h *sandbox.Handover, filter *firewall.Filter, log *slog.Logger) error
+	// Firewall returns the node's present firewall, for builds. It must be set together with Egress.
+	Firewall func() *firewall.Firewall
 	// Outer is set if this engine only builds for stacks, and another engine runs the node's tasks. Named base images
 	// come from that engine, and built images are loaded into it.
 	Outer client.ImageAPIClient
-}
-
-// PublicNetwork is the internet, without the swarm's machines and private networks.
-type PublicNetwork interface {
-	// Serve is like Config.Egress.
-	Serve(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
-	Contains(netip.Addr) bool
 }
 
 // Engine runs containers. It embeds its parts to expose their exported methods, because Docker's routers take a single
@@ -129,14 +122,10 @@ func (e *Engine) assemble() {
 	e.inspector = &inspector{table: table, runtimes: rt, images: store}
 	runner := &runner{
 		runtimes: rt, images: store, launcher: launcher, files: e.containerFiles, egress: e.cfg.Egress, log: log,
-		public: e.cfg.Public,
 	}
 	builds := build.Config{
 		Images: store.steps(), Runner: runner, PullOptions: e.registrySettings.pullOptions, Dir: e.cfg.Dir, Logger: log,
-		Outer: e.cfg.Outer,
-	}
-	if e.cfg.Public != nil {
-		builds.IsPublic = e.cfg.Public.Contains
+		Outer: e.cfg.Outer, Firewall: e.cfg.Firewall,
 	}
 	e.builder = build.New(builds)
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 )
 
 // etcMounts writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their mounts. It skips a
@@ -76,9 +80,29 @@ func hosts(h *container.HostConfig, machine func(path string) string) string {
 	}
 	for _, extra := range h.ExtraHosts {
 		name, addr, _ := strings.Cut(extra, ":")
+		if addr == egresslist.HostGateway {
+			addr = machineAddress()
+		}
 		text += addr + "\t" + name + "\n"
 	}
 	return text
+}
+
+// machineAddress returns an address at which containers reach this machine, preferably of IPv4. A machine that has none
+// gets the unspecified address, which leads nowhere.
+func machineAddress() string {
+	addrs, _ := net.InterfaceAddrs() // without them there is none
+	best := netip.IPv6Unspecified()
+	for _, a := range addrs {
+		p, err := netip.ParsePrefix(a.String())
+		if err != nil || !p.Addr().IsGlobalUnicast() {
+			continue
+		}
+		if best.IsUnspecified() || (best.Is6() && p.Addr().Is4()) {
+			best = p.Addr()
+		}
+	}
+	return best.String()
 }
 
 // resolvConf returns the machine's resolv.conf(5), with the settings that the container specifies replaced.

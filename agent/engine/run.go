@@ -31,6 +31,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/secretenv"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
@@ -56,8 +57,7 @@ type runner struct {
 	images    *imageStore
 	launcher  *launcher
 	files     *containerFiles
-	egress    func(context.Context, *sandbox.Handover, *slog.Logger) error
-	public    PublicNetwork
+	egress    func(context.Context, *sandbox.Handover, *firewall.Filter, *slog.Logger) error
 	log       *slog.Logger
 	noOverlay atomic.Bool
 }
@@ -311,11 +311,7 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 	if err != nil {
 		return err
 	}
-	serve := s.r.egress
-	if s.PublicOnly {
-		serve = s.r.public.Serve
-	}
-	g.Go(func() error { return errors.Join(serve(ctx, h, s.r.log), h.Close(), remove()) })
+	g.Go(func() error { return errors.Join(s.r.egress(ctx, h, s.Filter, s.r.log), h.Close(), remove()) })
 	return nil
 }
 

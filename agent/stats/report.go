@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"unicode"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -26,6 +27,7 @@ const (
 	maxEngineError     = 256
 	maxReportDisks     = 2
 	maxReportShortages = 8
+	maxMachinePorts    = 64
 	maxReportBytes     = 2 << 20
 	// maxReportValues bounds the memory of a decoded report: a value of two bytes could become a whole struct.
 	maxReportValues = 1 << 16
@@ -64,6 +66,8 @@ type Report struct {
 	Sites     []ownapi.SiteCounts `json:"Sites,omitempty"`
 	// RefusedBalancer is as in ownapi.NodeStats.
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
+	// MachinePorts is as in ownapi.NodeStats.
+	MachinePorts []ownapi.MachinePort `json:"MachinePorts,omitempty"`
 }
 
 // Counts are the totals of the data plane, with the meanings of netstack.Counts.
@@ -153,6 +157,9 @@ func (r *Report) clip() {
 		r.Shortages[i].Service, r.Shortages[i].Cause = line(s.Service), line(s.Cause)
 		r.Shortages[i].Destination = line(s.Destination)
 	}
+	r.MachinePorts = slices.DeleteFunc(first(r.MachinePorts, maxMachinePorts), func(p ownapi.MachinePort) bool {
+		return !p.IsValid() || p.Service != line(p.Service)
+	})
 	r.EngineError = line(r.EngineError)
 	r.Disks = first(r.Disks, maxReportDisks)
 	for i := range r.Disks {

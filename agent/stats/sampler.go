@@ -41,7 +41,7 @@ type SamplerConfig struct {
 	// Traffic returns the data plane's counts: of tasks by their IDs, and of pairs.
 	Traffic func() (map[string]Counts, []PairReport)
 	// Describe sets DiskFree, Disks, NoBoot, ShutdownRisk, EngineError, LogsNotKept, TrafficBudget, Shortages, Relayed,
-	// Unreached, Sites, Pace and RefusedBalancer.
+	// Unreached, Sites, Pace, MachinePorts and RefusedBalancer.
 	Describe func(*Report)
 }
 

@@ -131,7 +131,7 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	stats := ownapi.NodeStats{
 		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
 		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError, NoBoot: r.NoBoot,
-		TrafficBudget: r.TrafficBudget, Shortages: r.Shortages, Pace: r.Pace,
+		TrafficBudget: r.TrafficBudget, Shortages: r.Shortages, Pace: r.Pace, MachinePorts: r.MachinePorts,
 	}
 	if r.LogsNotKept == ownapi.LogsDiskFull || r.LogsNotKept == ownapi.LogsWriteFailed {
 		stats.LogsNotKept = r.LogsNotKept

@@ -130,6 +130,9 @@ func (b *builder) newTag(t testing.TB) string {
 
 // cmd returns the command that builds the context in a directory.
 func (b *builder) cmd(t testing.TB, dir, tag string, flags ...string) *exec.Cmd {
+	if b.server != "" && b.kind != docker { // the test's server is on the node's machine
+		flags = slices.Concat(flags, []string{"--add-host", "machine:host-gateway"})
+	}
 	args := slices.Concat(b.command[1:], []string{"build", "--tag", tag}, b.flags, flags, []string{"."})
 	cmd := exec.CommandContext(t.Context(), b.command[0], args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "DOCKER_BUILDKIT=1", "FROM_CLIENT=the client's")

@@ -48,7 +48,8 @@ func TestNetwork(t *testing.T) {
 	l.On(t, 1, "network", "create", "--internal", "--subnet", "10.77.0.0/24", "closed")
 	l.On(t, 1, "network", "create", "--attachable", "--ipv6", "open")
 	for name, args := range map[string][]string{
-		"a": {"--network", "red", "--hostname", "alpha", "--constraint", "node.hostname==node1", images.Probe},
+		"a": {"--network", "red", "--hostname", "alpha", "--constraint", "node.hostname==node1",
+			"--host", "machine:host-gateway", images.Probe},
 		"b": {"--network", "name=red,alias=bee", "--replicas", "2",
 			"--hostname", "{{.Service.Name}}-on-{{.Node.Hostname}}", "--publish", "9000:7000/udp",
 			"--publish", "9001:8080", images.Probe},
@@ -221,8 +222,17 @@ func TestNetwork(t *testing.T) {
 			}
 		}()
 		if got := l.Probe(t, a, "tcp", canary.Addr().String()); got != "open" {
-			t.Errorf("to the outside: %s", got)
+			t.Errorf("to the machine, with an extra host: %s", got)
 		}
+		if got := l.Probe(t, c, "tcp", canary.Addr().String()); got != "refused" {
+			t.Errorf("to the machine, without an extra host: %s", got)
+		}
+		lab.Eventually(t, time.Minute, "the refusal with its remedy", func() error {
+			if out := l.On(t, 1, "service", "explain", "c"); !strings.Contains(out, egresslist.MachineLine) {
+				return errors.New(out)
+			}
+			return nil
+		})
 		if got := l.ProbeFor(t, silence, d, "tcp", canary.Addr().String()); got == "open" {
 			t.Error("an internal network reached the outside")
 		}

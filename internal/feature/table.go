@@ -14,6 +14,7 @@ var table = []*Feature{
 	UpdateSnapshots,
 	OneShots,
 	InheritedGuards,
+	ClosedMachines,
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
@@ -48,6 +49,9 @@ var OneShots = &Feature{
 	level: 7, name: "a restart of servers only", Labels: []string{"meshswarm-stack.may-finish"},
 	instead: "write `restart: on-failure`",
 }
+
+// ClosedMachines keeps tasks from the ports of their own machines, unless their services name the machine.
+var ClosedMachines = &Feature{level: 7, name: "closing a machine's ports to its tasks"}
 
 // Generations lets a swarm that was never restored write its backups under names that the last release takes for
 // another swarm's. A restored swarm does so at any level, because its predecessor may return.

@@ -9,9 +9,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/egresslist"
 )
 
-// hostGateway stands for the machine in extra hosts.
-const hostGateway = "host-gateway"
-
 // Task describes a task, or a step of a build.
 type Task struct {
 	// ServiceID is the service for which refusals are recorded.
@@ -19,6 +16,10 @@ type Task struct {
 	List          *egresslist.List
 	// Hosts are the extra hosts of the task's spec, as lines of hosts(5).
 	Hosts []string
+	// Machine says which ports of its own machine the task reaches.
+	Machine MachineRule
+	// IsBuild keeps the refused ports of the machine for Filter.BuildRefusal.
+	IsBuild bool
 	// Search has the search domains of the task's resolver.
 	Search []string
 	// File stores the learned addresses for the next agent. Optional.
@@ -30,16 +31,21 @@ type Filter struct {
 	firewall *Firewall
 	service  string
 	search   []string
-	// hosts has the names of extra hosts by their address. Those of hostGateway have the zero address.
+	// hosts has the names of extra hosts by their address. Those of host-gateway have the zero address.
 	hosts   map[netip.Addr][]string
 	list    atomic.Pointer[egresslist.List]
 	learned learned
 	file    learnedFile
+
+	machine        atomic.Pointer[machineRule]
+	isBuild        bool
+	refusedToBuild atomic.Pointer[Refusal]
 }
 
 // Open returns a task's filter, which needs no closing.
 func (w *Firewall) Open(t Task) *Filter {
-	f := &Filter{firewall: w, service: t.ServiceID, hosts: parseHosts(t.Hosts)}
+	f := &Filter{firewall: w, service: t.ServiceID, hosts: parseHosts(t.Hosts), isBuild: t.IsBuild}
+	f.SetMachine(t.Machine)
 	for _, domain := range t.Search {
 		f.search = append(f.search, "."+canonical(domain))
 	}
@@ -59,7 +65,7 @@ func parseHosts(lines []string) map[netip.Addr][]string {
 			continue
 		}
 		addr, err := netip.ParseAddr(strings.Trim(fields[0], "[]"))
-		if err != nil && fields[0] != hostGateway {
+		if err != nil && fields[0] != egresslist.HostGateway {
 			continue
 		}
 		for _, name := range fields[1:] {
@@ -150,7 +156,8 @@ func anyName(names *[]string, matches func(string) bool) bool {
 	return names != nil && slices.ContainsFunc(*names, matches)
 }
 
-func (f *Filter) target(d Destination) egresslist.Target {
+// final returns where the packets for a destination arrive.
+func (d Destination) final() netip.AddrPort {
 	addr := d.To.Addr()
 	switch {
 	case d.Behind.IsValid():
@@ -158,6 +165,11 @@ func (f *Filter) target(d Destination) egresslist.Target {
 	case nat64.Contains(addr):
 		addr = inner(addr)
 	}
+	return netip.AddrPortFrom(addr, d.To.Port())
+}
+
+func (f *Filter) target(d Destination) egresslist.Target {
+	addr := d.final().Addr()
 	return egresslist.Target{Addr: addr, Port: d.To.Port(), Public: f.firewall.IsPublic(addr)}
 }
 

@@ -1,11 +1,13 @@
-// Package firewall applies egress lists (package egresslist) to the tasks of one node. It has the state that a list
-// needs: which addresses a task has learned for its names, which addresses are the machine's own, and what was refused.
+// Package firewall applies egress lists (package egresslist) to the tasks of one node, and keeps them from the ports of
+// its machine. It has the state that this needs: which addresses a task has learned for its names, which addresses are
+// the machine's own, and what was refused.
 //
 // It sees no packets. netstack asks a task's Filter about each connection and DNS query, and ends the connections that
 // a changed list forbids.
 //
 //	firewall.go  what counts as public on this node
 //	filter.go    the decisions for one task
+//	machine.go   the ports of the machine; machine_record.go reports who has asked for them
 //	learned.go   the addresses that a task has learned; learned_file.go stores them for the next agent
 //	refusals.go  the record of refusals; queries.go keeps out the names that nobody meant
 //
@@ -36,6 +38,7 @@ type Firewall struct {
 	interfaceAddrs func() ([]net.Addr, error)
 	interfaces     atomic.Pointer[interfaces]
 	nodes          atomic.Pointer[map[netip.Addr]bool]
+	served         func(protocol string, to netip.AddrPort) bool
 	refusals       refusals
 }
 
@@ -50,6 +53,7 @@ type interfaces struct {
 func New(log *slog.Logger) *Firewall {
 	w := &Firewall{log: log, interfaceAddrs: net.InterfaceAddrs}
 	w.SetNodes(nil)
+	w.SetServed(func(string, netip.AddrPort) bool { return false })
 	return w
 }
 
@@ -72,7 +76,11 @@ func (w *Firewall) IsPublic(a netip.Addr) bool {
 
 // isOwn reports whether this machine has an address.
 func (w *Firewall) isOwn(a netip.Addr) bool {
-	return slices.ContainsFunc(w.listInterfaces().addrs, func(p netip.Prefix) bool { return p.Addr() == a })
+	own := w.listInterfaces()
+	if !own.known {
+		return canBind(a)
+	}
+	return slices.ContainsFunc(own.addrs, func(p netip.Prefix) bool { return p.Addr() == a })
 }
 
 // listInterfaces returns the machine's addresses. If they cannot be listed, it keeps the last result.

@@ -109,11 +109,12 @@ func TestNothingIsPublicWithoutOwnAddresses(t *testing.T) {
 	}
 }
 
-func TestFullTableDropsLeastRecentlyUsed(t *testing.T) {
+func TestFullTableDropsFromTheLargestName(t *testing.T) {
 	task := Task{List: list("*.example.com"), File: filepath.Join(t.TempDir(), "learned")}
 	f := testFirewall().Open(task)
-	learn(f, "busy.example.com", "192.0.2.1")
-	learn(f, "idle.example.com", "192.0.2.2")
+	learn(f, "db.example.com", "192.0.2.3")
+	learn(f, "store.example.com", "192.0.2.1")
+	learn(f, "store.example.com", "192.0.2.2")
 	open, _ := f.Check(to("192.0.2.2:443"), Pass{})
 	const step, steps = 1000, 20
 	for i := range steps {
@@ -126,11 +127,14 @@ func TestFullTableDropsLeastRecentlyUsed(t *testing.T) {
 		if !allows(f, "192.0.2.1:443") || !allows(f, rotating(steps*step-6000)) || allows(f, "192.0.2.2:443") {
 			t.Errorf("%s has the wrong addresses", name)
 		}
+		if !allows(f, "192.0.2.3:443") {
+			t.Errorf("%s has lost the only address of an idle name", name)
+		}
 		if f.learned.pairs > maxLearned || f.file.lines > maxLearned {
 			t.Errorf("%s has %d pairs, and %d lines", name, f.learned.pairs, f.file.lines)
 		}
 	}
-	for value, want := range map[string]bool{"idle.example.com": true, "busy.example.com": false} {
+	for value, want := range map[string]bool{"store.example.com": true, "db.example.com": false} {
 		f.SetList(list(value))
 		if _, got := f.Check(to("192.0.2.2:443"), open); got != want {
 			t.Errorf("the open connection with the list %s: got %t", value, got)

@@ -17,7 +17,7 @@ const (
 )
 
 // learned has the addresses that DNS has given to a task. They ignore the TTL, because programs do. A full table drops
-// the quarter that was used least recently. The zero value is ready.
+// a quarter: from the names with the most addresses, those that were used least recently. The zero value is ready.
 type learned struct {
 	mu     sync.Mutex
 	byAddr map[netip.Addr]*address
@@ -70,14 +70,32 @@ func (l *learned) add(name string, addrs []netip.Addr, limit int) (added []netip
 	if l.pairs <= limit {
 		return added, false
 	}
-	for _, a := range l.sortedLocked() {
-		if l.pairs <= limit-limit/4 {
+	l.trimLocked(limit - limit/4)
+	return added, true
+}
+
+// trimLocked drops addresses until at most so many pairs are left. An address is as safe as its best rank among the
+// addresses of any of its names, so a name that rotates through addresses displaces only its own.
+func (l *learned) trimLocked(pairs int) {
+	all := l.sortedLocked()
+	counts, rank := map[string]int{}, make(map[netip.Addr]int, len(all))
+	for _, a := range slices.Backward(all) {
+		best := len(all)
+		for _, name := range *a.names {
+			counts[name]++
+			best = min(best, counts[name])
+		}
+		rank[a.addr] = best
+	}
+
+	slices.SortStableFunc(all, func(a, b address) int { return cmp.Compare(rank[b.addr], rank[a.addr]) })
+	for _, a := range all {
+		if l.pairs <= pairs {
 			break
 		}
 		l.pairs -= len(*a.names)
 		delete(l.byAddr, a.addr)
 	}
-	return added, true
 }
 
 // list returns all addresses, the least recently used first.

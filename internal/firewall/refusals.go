@@ -31,6 +31,9 @@ type Refusal struct {
 	Protocol string    `json:"Protocol"`
 	Count    uint64    `json:"Count"`
 	Last     time.Time `json:"Last"`
+	// Machine is set for a port of the task's own machine, and StillOpen if it was allowed nevertheless (MachineRule).
+	Machine   bool `json:"Machine,omitempty"`
+	StillOpen bool `json:"StillOpen,omitempty"`
 }
 
 // refusals outlive their tasks, because a refusal may be why a task has ended. The zero value is ready.
@@ -42,6 +45,7 @@ type refusals struct {
 type refusal struct {
 	Refusal
 	target egresslist.Target
+	names  *[]string // learned for a port of the machine
 }
 
 // Refusals returns what was refused to a service's tasks since this agent has started, the newest first. w may be nil.
@@ -60,6 +64,9 @@ func (w *Firewall) Refusals(serviceID string) (all []Refusal) {
 // ForgetAllowed drops the refusals of a service that its new list allows.
 func (w *Firewall) ForgetAllowed(serviceID string, l *egresslist.List) {
 	w.refusals.forget(serviceID, func(r refusal) bool {
+		if r.Machine {
+			return false // SettleMachine drops those
+		}
 		if r.Protocol == protocolDNS {
 			return l.Resolves(r.Host)
 		}
@@ -69,7 +76,7 @@ func (w *Firewall) ForgetAllowed(serviceID string, l *egresslist.List) {
 
 // Refuse records that the task was refused a destination; protocol is tcp, udp or icmp.
 func (f *Filter) Refuse(protocol string, d Destination) {
-	r := refusal{Refusal{Port: d.To.Port(), Protocol: protocol}, f.target(d)}
+	r := refusal{Refusal: Refusal{Port: d.To.Port(), Protocol: protocol}, target: f.target(d)}
 	r.Private = !r.target.Public
 	names := f.hostNames(d)
 	if learned := f.learned.use(d.To.Addr()); learned != nil {
@@ -91,7 +98,8 @@ func (all *refusals) add(service string, r refusal) {
 		all.makeRoomLocked()
 	}
 	i := slices.IndexFunc(list, func(o refusal) bool {
-		return o.Host == r.Host && o.Port == r.Port && o.Protocol == r.Protocol
+		sameCause := o.Machine == r.Machine && o.StillOpen == r.StillOpen
+		return sameCause && o.Host == r.Host && o.Port == r.Port && o.Protocol == r.Protocol
 	})
 	if i >= 0 {
 		r.Count = list[i].Count

@@ -103,6 +103,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, shortageProblems(nodes, stats)...)
 	found = append(found, overloadProblems(nodes, stats.Nodes)...)
 	found = append(found, budgetProblems(nodes, services, stats.Nodes)...)
+	found = append(found, machineProblems(nodes, services, stats.Nodes)...)
 	found = append(found, ownerProblems(stats)...)
 	found = append(found, backupProblems(nodes, stats, now)...)
 	found = append(found, rehearsalProblems(stats.Verification, now)...)

@@ -136,7 +136,8 @@ agent/internal/web/dnszone: agent/internal/storewait raft/state
 agent/internal/web/requestlog:
 
 # The built-in engine.
-agent/engine: agent/engine/images agent/sandbox agent/secretenv internal/vnet netstack/packet raft/state
+agent/engine: agent/engine/images agent/sandbox agent/secretenv internal/firewall internal/vnet netstack/packet
+    raft/state
     internal/hostdevices
 agent/engine/images:
 agent/userns:

@@ -12,7 +12,7 @@ const (
 	PathNodeRefusals = PathNode + "/refusals"
 )
 
-// Egress is the answer of PathEgress. It is empty for a service that may reach everything.
+// Egress is the answer of PathEgress. It is empty for a service without a list that was refused nothing.
 type Egress struct {
 	// List is the value of the service's label, if it has one.
 	List string `json:"List,omitempty"`
@@ -20,6 +20,8 @@ type Egress struct {
 	PublicOnly bool `json:"PublicOnly,omitempty"`
 	// Refused has the latest destinations first. Like logs, their names come from the tasks.
 	Refused []RefusedDestination `json:"Refused,omitempty"`
+	// Machine has the ports of their own machines that tasks have asked for without an entry.
+	Machine []MachinePort `json:"Machine,omitempty"`
 	// Unanswered names the nodes whose refusals are missing.
 	Unanswered []string `json:"Unanswered,omitempty"`
 }
@@ -40,6 +42,9 @@ type RefusedDestination struct {
 	Last     time.Time `json:"Last"`
 	// Entry would allow the destination if it were added to the list. It is empty if no entry would.
 	Entry string `json:"Entry,omitempty"`
+	// Machine and StillOpen appear only in a node's answer. They mark a MachinePort.
+	Machine   bool `json:"Machine,omitempty"`
+	StillOpen bool `json:"StillOpen,omitempty"`
 }
 
 // Egress asks the nodes what they have refused to a service.

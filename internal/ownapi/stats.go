@@ -170,6 +170,8 @@ type NodeStats struct {
 	Pace Pace `json:"Pace,omitzero"`
 	// Shortages is absent unless the node refuses or drops traffic for lack of room.
 	Shortages []Shortage `json:"Shortages,omitempty"`
+	// MachinePorts are the ports of the node's machine that tasks have asked for without an entry.
+	MachinePorts []MachinePort `json:"MachinePorts,omitempty"`
 	// Tasks is the sum of the node's tasks.
 	Tasks Usage `json:"Tasks"`
 	// Ways has the path to each other node, by its ID. In a swarm of more than 100 nodes it has only paths that are not

@@ -38,6 +38,8 @@ type AssignedTask struct {
 	FormerPorts  FormerPorts `json:"FormerPorts,omitempty"`
 	// Discards have the names of the task's volumes, so the node deletes them before it prepares the task.
 	Discards []Discard `json:"Discards,omitempty"`
+	// Machine is the service's MachineRule for this task.
+	Machine TaskMachine `json:"Machine,omitzero"`
 }
 
 // AssignedNetwork is what a node needs to know about a network.

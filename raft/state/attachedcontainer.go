@@ -32,6 +32,8 @@ type AttachedContainer struct {
 	Ports    []swarm.PortConfig `json:"Ports,omitempty"`
 	// PublishAt are labels like those of a service that set the addresses on which Ports listen (LabelPublish).
 	PublishAt map[string]string `json:"PublishAt,omitempty"`
+	// MachineClosed is set unless 0.6 has created the container. Only Hosts then open its machine's ports.
+	MachineClosed bool `json:"MachineClosed,omitempty"`
 }
 
 // AttachedNetwork is a container's attachment to one network.
@@ -45,6 +47,9 @@ type AttachedNetwork struct {
 
 // LabelStarted has AttachedContainer.Started in the ContainerSpec of an attachment.
 const LabelStarted = "started"
+
+// LabelMachineClosed has AttachedContainer.MachineClosed there.
+const LabelMachineClosed = "machine-closed"
 
 // AttachedTo returns the container that a task connects, or "", and AttachedContainer.Joins. The leader allows one task
 // for each ContainerID, so the ID of a task that joins has a slash and the network's ID at its end.

@@ -255,6 +255,8 @@ type Service struct {
 	// AllowsByPool is set if the option allow of the service's sites admits tasks only by subnets in the swarm's own
 	// pools. A service from before that rule gets it with the next deploy that changes it, or its sites.
 	AllowsByPool bool `json:"AllowsByPool,omitempty"`
+	// Machine says whether its tasks reach the ports of their own machines.
+	Machine MachineRule `json:"Machine,omitzero"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`

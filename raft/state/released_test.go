@@ -19,6 +19,7 @@ var unreleased = map[string]string{
 	"cluster Rotated":       "control and sched record contents only with feature.RotatedContents",
 	"cluster OpenRoutes":    "it is stored together with the level of feature.InheritedGuards",
 	"service AllowsByPool":  "control sets it only with feature.InheritedGuards",
+	"service Machine":       "control records it only with feature.ClosedMachines",
 	"task Served":           "agent/dispatch sets it only with feature.OneShots",
 	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
 	"node MachinePaths":     "agent/dispatch stores the report only with feature.InPlaceBackups",

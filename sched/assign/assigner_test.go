@@ -250,6 +250,9 @@ func (w *randomStore) service() *state.Service {
 	s := &state.Service{ID: w.pick("service", "s0", "s1"), PendingDelete: w.chance("pending", 6)}
 	s.Spec.Name, s.Spec.Labels = s.ID, map[string]string{"color": w.pick("color", "red", "blue")}
 	s.Confinement.PublicOnly = w.chance("confined", 2)
+	if w.chance("machine closed", 2) {
+		s.Machine = state.MachineRule{ClosedFrom: s.SpecVersion, Approved: []string{"host host-gateway"}}
+	}
 	for _, n := range w.networks("VIP") {
 		s.Endpoint.VirtualIPs = append(s.Endpoint.VirtualIPs,
 			swarm.EndpointVirtualIP{NetworkID: n, Addr: w.addr().String() + "/16"})

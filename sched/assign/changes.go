@@ -87,6 +87,9 @@ func sameServiceForTasks(a, b *state.Service) bool {
 	if a.Confinement.PublicOnly != b.Confinement.PublicOnly {
 		return false
 	}
+	if a.Machine.ClosedFrom != b.Machine.ClosedFrom || !slices.Equal(a.Machine.Approved, b.Machine.Approved) {
+		return false
+	}
 	return maps.Equal(a.Spec.Labels, b.Spec.Labels) && maps.EqualFunc(a.FormerPorts, b.FormerPorts, maps.Equal)
 }
 

@@ -21,6 +21,7 @@ type taskBody struct {
 	auth     string
 	former   state.FormerPorts
 	discards []state.Discard
+	machine  state.TaskMachine
 	// networks are those that the node needs for this task.
 	networks []string
 }
@@ -32,6 +33,7 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 		if s.Confinement.PublicOnly {
 			b.labels = egresslist.Confine(b.labels)
 		}
+		b.machine = s.Machine.For(t)
 		b.auth = s.RegistryAuth
 		b.former = s.FormerPorts[t.SpecVersion]
 		if b.revision != nil && !s.PendingDelete {
@@ -65,6 +67,7 @@ func registryOf(spec *swarm.TaskSpec) string {
 func (b *taskBody) value(func(string) bool) any {
 	a := state.AssignedTask{Task: *b.task, ServiceLabels: b.labels, RegistryAuth: b.auth, FormerPorts: b.former}
 	a.Discards = b.discards
+	a.Machine = b.machine
 	if b.revision != nil {
 		a.Spec = b.revision.Spec
 		a.EndpointSpec = portrange.Convert(portrange.Pack).Endpoint(b.task.Published(b.revision.Endpoint))
@@ -80,7 +83,7 @@ func (b *taskBody) same(other body) bool {
 	if !sameService || b.revision != o.revision || !slices.Equal(b.networks, o.networks) {
 		return false
 	}
-	if !slices.Equal(b.discards, o.discards) {
+	if !slices.Equal(b.discards, o.discards) || !b.machine.Equal(o.machine) {
 		return false
 	}
 	return b.task.Modified == o.task.Modified || isEcho(b.task, o.task)

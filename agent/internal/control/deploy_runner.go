@@ -234,6 +234,9 @@ func (d *deployRunner) commit(ctx context.Context, c Cluster, ops []state.Op, en
 			f.Log = lastLog(ctx, c, v.Task(f.Task))
 			d.noteRefusals(ctx, v, entry)
 		}
+		if entry.Outcome == state.DeploySucceeded {
+			d.closeMachines(ctx, v, entry)
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()

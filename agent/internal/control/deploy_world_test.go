@@ -69,6 +69,9 @@ func newWorld(t testing.TB) *world {
 	w := &world{t: t, store: state.New(), hooks: map[string]string{}}
 	w.proposer = rafttest.NewProposer(w.store)
 	w.backend = &Backend{Node: worldNode{w: w}, Now: time.Now, Submitted: make(chan struct{}, 1)}
+	w.backend.AskRefusals = func(context.Context, *state.Node, string) ([]ownapi.RefusedDestination, error) {
+		return nil, nil
+	}
 	ops := []state.Op{{Action: state.Create, Object: &state.Cluster{
 		ID: "swarm", Level: state.Level, SubnetSize: 20, MeshSubnet: netip.MustParsePrefix("100.127.0.0/16"),
 		DefaultAddrPool: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
@@ -285,6 +288,8 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		s.Labels[state.LabelVolumeCopies] = value
 	case "env":
 		c.Env = []string{"V=" + value}
+	case "host":
+		c.Hosts = append(c.Hosts, value+" db")
 	case "port":
 		port, _ := strconv.Atoi(value)
 		s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: uint32(port), TargetPort: 80}}}

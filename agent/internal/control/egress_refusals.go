@@ -41,12 +41,9 @@ func (r request) serviceEgress() (any, error) {
 	return r.egressOf(r.Context(), r.view, s), nil
 }
 
-// egressOf asks the nodes about a service, unless it may reach everything.
+// egressOf asks the nodes about a service.
 func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) ownapi.Egress {
 	e := ownapi.Egress{List: s.Spec.Labels[egresslist.Label], PublicOnly: s.Confinement.PublicOnly}
-	if e.List == "" && !e.PublicOnly {
-		return e
-	}
 	ctx, cancel := context.WithTimeout(ctx, refusalsWait)
 	defer cancel()
 	nodes := nodesToAsk(v, s)
@@ -64,12 +61,19 @@ func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) 
 		})
 	}
 	_ = asking.Wait() // they return no errors
+
+	var unlisted []ownapi.RefusedDestination
+	e.Machine, unlisted = machinePorts(slices.Concat(answers...))
+	if e.List == "" && !e.PublicOnly {
+		return e
+	}
+
 	for i, n := range nodes {
 		if !answered[i] {
 			e.Unanswered = append(e.Unanswered, n.Name())
 		}
 	}
-	e.Refused = mergeRefusals(slices.Concat(answers...))
+	e.Refused = mergeRefusals(unlisted)
 	list := egresslist.In(s.Spec.Labels)
 	for i, r := range e.Refused {
 		entry, ok := entryFor(r)
@@ -153,8 +157,13 @@ func (b *Backend) noteRefusals(ctx context.Context, v state.View, d *state.Deplo
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
 	defer cancel()
+
+	egress := b.egressOf(ctx, v, s)
+	refused := slices.DeleteFunc(egress.Machine, func(p ownapi.MachinePort) bool { return p.StillOpen })
+	noteMachinePorts(d, s, "was refused", refused)
+
 	var texts []string
-	for _, r := range b.egressOf(ctx, v, s).Refused {
+	for _, r := range egress.Refused {
 		text := cmp.Or(r.Entry, r.Host)
 		if !r.Last.Before(d.CreatedAt.Add(-refusalMargin)) && !slices.Contains(texts, text) {
 			texts = append(texts, text)

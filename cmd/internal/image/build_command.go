@@ -30,6 +30,8 @@ func BuildCommand(p *command.Program) *cli.Command {
 		Description: "CONTEXT is the directory that COPY reads from. It is sent to the node, except for the files in " +
 			".dockerignore.\nBase images are pulled with the logins that `login` has saved.",
 		Flags: []cli.Flag{
+			flags.List(opts.NewListOptsRef(&b.ExtraHosts, opts.ValidateExtraHost), "add-host",
+				"Entry for /etc/hosts: NAME:ADDRESS, or NAME:host-gateway to reach the node's machine"),
 			flags.List(opts.NewListOptsRef(&args, opts.ValidateEnv), "build-arg",
 				"Value of an ARG: NAME=VALUE, or NAME for the value in the environment"),
 			flags.String(&b.Dockerfile, "file,f", "Dockerfile, - for standard input (default: CONTEXT/Dockerfile)"),

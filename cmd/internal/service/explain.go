@@ -35,7 +35,7 @@ func explainCommand(p *command.Program) *cli.Command {
 			"not fit.\n\n" +
 			"\"Another task\" and the order refer to an additional replica. A replica that has data in a volume\n" +
 			"waits for that volume's node instead. NEXT LOOK is when the leader checks a task again.\n\n" +
-			"For a service with x-egress, the last part lists the destinations that its tasks were refused.",
+			"The last part lists what the tasks were refused: by x-egress, or on their own machines.",
 		Flags: []cli.Flag{flags.String(&format, "format,f", command.InspectUsage)},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {

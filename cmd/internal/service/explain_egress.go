@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// readEgress returns nil for a service that may reach everything, and for a user who may not read the service's logs.
+// readEgress returns nil if there is nothing to show, and for a user who may not read the service's logs.
 func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ownapi.Egress, error) {
 	e, err := manager.Egress(ctx, service)
 	switch {
@@ -23,14 +23,44 @@ func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ow
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("ask what the service was refused: %w", err)
-	case e.List == "" && !e.PublicOnly:
+	case e.List == "" && !e.PublicOnly && len(e.Machine) == 0:
 		return nil, nil
 	}
 	return &e, nil
 }
 
+// printMachinePorts prints the ports of their own machines for which a service's tasks lack an entry.
+func printMachinePorts(p *command.Program, ports []ownapi.MachinePort) {
+	var refused, open []ownapi.MachinePort
+	for _, port := range ports {
+		if port.StillOpen {
+			open = append(open, port)
+		} else {
+			refused = append(refused, port)
+		}
+	}
+
+	if len(refused) > 0 {
+		fmt.Fprintf(p.Out, "The service was refused %s of its own machine.\n", ownapi.MachinePortsText(refused))
+	}
+	if len(open) > 0 {
+		fmt.Fprintf(p.Out, "The service uses %s of its own machine, which its next deploy closes.\n",
+			ownapi.MachinePortsText(open))
+	}
+	fmt.Fprintf(p.Out, "If it needs that, let an admin add this line, or use --host-add %s:\n    %s\n",
+		egresslist.MachineHost, egresslist.MachineLine)
+}
+
 // printEgress prints a service's list and its refusals, and then the entries that would allow them, as lines of YAML.
 func printEgress(p *command.Program, e *ownapi.Egress) error {
+	if len(e.Machine) > 0 {
+		printMachinePorts(p, e.Machine)
+		if e.List == "" && !e.PublicOnly {
+			return nil
+		}
+		fmt.Fprintln(p.Out)
+	}
+
 	if e.List == egresslist.None {
 		fmt.Fprintln(p.Out, "Egress list: empty, so nothing outside the swarm is allowed")
 	} else if e.List != "" {

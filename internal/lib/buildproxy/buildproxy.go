@@ -3,6 +3,7 @@ package buildproxy
 
 import (
 	"cmp"
+	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -40,6 +41,17 @@ func (p Proxy) ForRequest(r *http.Request) (*url.URL, error) {
 		return nil, nil // it would mean the proxy's own link, with that machine's metadata service
 	}
 	return p.config.ProxyFunc()(r.URL)
+}
+
+// Addresses returns the hosts and ports at which builds reach the proxy.
+func (p Proxy) Addresses() (addresses []string) {
+	usualPorts := map[string]string{"http": "80", "https": "443", "socks5": "1080", "socks5h": "1080"}
+	for _, value := range []string{p.config.HTTPProxy, p.config.HTTPSProxy} {
+		if u := parse(value); u.Host != "" {
+			addresses = append(addresses, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), usualPorts[u.Scheme])))
+		}
+	}
+	return slices.Compact(addresses)
 }
 
 // Build is what decides about the proxy of one build.

@@ -59,7 +59,7 @@ func TestTaskAddr(t *testing.T) {
 
 func TestIsMetadata(t *testing.T) {
 	for addr, want := range map[string]bool{
-		"fd20:ce::254": true, "fd00:c1::a9fe:a9fe": true, "2001:db8:64::169.254.169.254": true,
+		"fd00:c1::a9fe:a9fe": true, "2001:db8:64::169.254.169.254": true,
 		"fd20:ce::253": false, "2001:db8::a9fe:1": false, "192.0.2.1": false,
 	} {
 		if got := IsMetadata(netip.MustParseAddr(addr)); got != want {

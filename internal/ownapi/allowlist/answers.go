@@ -31,7 +31,8 @@ const (
 )
 
 // Egress is only for users who may read logs, because tasks choose the names in it.
-const Egress List = `List PublicOnly Refused{Host Addr Private Port Protocol Count Last Entry} Unanswered`
+const Egress List = `List PublicOnly Refused{Host Addr Private Port Protocol Count Last Entry} Unanswered
+	Machine{Protocol Port StillOpen}`
 
 // The lists for what commands print as JSON.
 const (
@@ -137,7 +138,7 @@ const (
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:f Ways{*}
 		Disks{Path:f Free Size FreeInodes Inodes ReadOnly} RefusedBalancer ShutdownRisk Tasks{` + usageFields + `}
 		LogsNotKept TrafficBudget{Size Used Refusals Refusing} Shortages{Service Cause Count}
-		Pace{Starved RaftWrite Elections}`
+		Pace{Starved RaftWrite Elections} MachinePorts{Service Protocol Port StillOpen}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t =Reasons} BackupGaps{Cause Name:r Service Node Target Size Pending Err:t =Reasons}

@@ -81,7 +81,7 @@ func sameTask(a, b state.AssignedTask) bool {
 	sharesSpec := a.Spec.ContainerSpec != nil && a.Spec.ContainerSpec == b.Spec.ContainerSpec
 	if sameVersion && sharesSpec && a.EndpointSpec == b.EndpointSpec {
 		return a.RegistryAuth == b.RegistryAuth && maps.Equal(a.ServiceLabels, b.ServiceLabels) &&
-			maps.Equal(a.FormerPorts, b.FormerPorts)
+			maps.Equal(a.FormerPorts, b.FormerPorts) && a.Machine.Equal(b.Machine)
 	}
 	return equal(withoutReport(a), withoutReport(b))
 }

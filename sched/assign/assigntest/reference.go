@@ -272,6 +272,7 @@ func (x *Index) task(t *state.Task) state.AssignedTask {
 		if s.Confinement.PublicOnly {
 			a.ServiceLabels = egresslist.Confine(s.Spec.Labels)
 		}
+		a.Machine = s.Machine.For(t)
 		a.RegistryAuth = s.RegistryAuth
 		a.FormerPorts = s.FormerPorts[t.SpecVersion]
 	}

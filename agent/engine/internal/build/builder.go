@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
-	"net/netip"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 )
 
 const (
@@ -39,9 +39,8 @@ type Config struct {
 	Runner Runner
 	// PullOptions returns the settings for registries, without a login.
 	PullOptions func() (images.PullOptions, error)
-	// IsPublic says which addresses ADD may reach in a build with the option egress=public. If it is nil, such a build
-	// fails.
-	IsPublic func(netip.Addr) bool
+	// Firewall returns the node's present firewall. If it is nil, a build with the option egress=public fails.
+	Firewall func() *firewall.Firewall
 	// Outer is nil if the builder is a part of the node's engine.
 	Outer Outer
 	// Dir is a directory on the disk of the images, for files without a name.

@@ -47,7 +47,7 @@ func (j *job) run(ctx context.Context) (digest.Digest, error) {
 	case !j.publicOnly:
 		settings, _ := j.cfg.PullOptions() // an error is about registries, and a pull reports it
 		j.proxy = buildproxy.New(settings.Proxy)
-	case j.cfg.IsPublic == nil:
+	case j.cfg.Firewall == nil:
 		return "", errors.New("this builder cannot confine a build to public addresses")
 	default: // the node's proxy would reach private addresses for the build
 		j.out.print("Note: RUN and ADD reach only public addresses, without the node's HTTP proxy, because an admin " +

@@ -56,6 +56,8 @@ type request struct {
 	cache string
 	// publicOnly confines RUN and ADD to public addresses.
 	publicOnly bool
+	// machineHosts are the addresses of those extra hosts that may open the machine's ports.
+	machineHosts []string
 	// classic: the client expects the last lines of Docker's first builder. quiet: only the image's ID.
 	classic, quiet bool
 	noCache, pull  bool
@@ -73,7 +75,7 @@ type request struct {
 // checkOptions refuses the options of a request that ask for something, and are not honoured.
 func checkOptions(form url.Values) error {
 	const honoured = "t dockerfile target buildargs labels nocache pull platform networkmode extrahosts shmsize " +
-		"ulimits memory cachefrom stack cache q version buildid rm forcerm" // no container is ever left
+		"ulimits memory cachefrom stack cache approvedhosts q version buildid rm forcerm" // no container is ever left
 	for _, key := range slices.Sorted(maps.Keys(form)) {
 		switch value := form.Get(key); {
 		case slices.Contains(strings.Fields(honoured), key), key == "memswap" && value == "-1":
@@ -112,7 +114,9 @@ func parseRequest(r *http.Request) (*request, error) {
 		name: r.Form.Get("dockerfile"), secrets: map[string][]byte{}, stack: r.Form.Get("stack"),
 		publicOnly: r.Form.Get("egress") == egresslist.Public,
 	}
+	req.machineHosts = egresslist.HostAddresses(req.limits.ExtraHosts)
 	if req.stack != "" {
+		req.machineHosts = r.Form["approvedhosts"]
 		req.cache = cmp.Or(r.Form.Get("cache"), req.stack)
 	}
 	var args map[string]*string // nil: the client has no value for it

@@ -8,6 +8,8 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/opencontainers/go-digest"
+
+	"github.com/meshswarm/meshswarm/internal/firewall"
 )
 
 // Runner runs the commands of RUN, one at a time, and keeps the directories of cache mounts.
@@ -33,8 +35,8 @@ type Run struct {
 	Mounts    []Mount
 	// Cache is set for a deployer's build, which shares its cache mounts only with builds that have the same.
 	Cache string
-	// PublicOnly confines the command to public addresses.
-	PublicOnly bool
+	// Filter decides where the command may connect.
+	Filter *firewall.Filter
 	Limits
 	// Output gets both streams of the command. It may be written to concurrently.
 	Output io.Writer

@@ -211,11 +211,7 @@ func (in *inputs) open(ctx context.Context, c *dockerfile.Copy) (layer.Copy, err
 
 // download gets a URL for ADD.
 func (in *inputs) download(ctx context.Context, url, checksum string) (_ layer.Source, done func(), _ error) {
-	route := layer.Route{Proxy: in.proxy}
-	if in.publicOnly {
-		route.IsPublic = in.cfg.IsPublic
-	}
-	return layer.Download(ctx, url, checksum, in.cfg.Dir, route)
+	return layer.Download(ctx, url, checksum, in.cfg.Dir, in.newRoute())
 }
 
 // copy writes the layer of a COPY, ADD or WORKDIR.
@@ -236,8 +232,13 @@ func (in *inputs) run(ctx context.Context, parent digest.Digest, r *dockerfile.R
 	log := newCommandLog(in.secrets, in.out.print)
 	run := Run{
 		Image: parent, Args: r.Args, Env: r.Environment(), User: r.User, Dir: r.Dir, Limits: in.limits,
-		Cache: in.cache, PublicOnly: in.publicOnly, Output: log,
+		Cache: in.cache, Filter: in.newFilter(), Output: log,
 	}
+	defer func() {
+		if refusal := run.Filter.BuildRefusal(); refusal != nil && err != nil {
+			err = fmt.Errorf("%w\n%w", err, refusal)
+		}
+	}()
 	run.NoNetwork = run.NoNetwork || r.NoNetwork
 	if r.Script != "" {
 		run.Mounts = []Mount{{Type: Secret, Target: r.Args[0], ReadOnly: true, Data: []byte(r.Script), Mode: 0o755}}

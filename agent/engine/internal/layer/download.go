@@ -56,6 +56,8 @@ type Route struct {
 	Proxy buildproxy.Proxy
 	// IsPublic is set for a build that may reach only public addresses.
 	IsPublic func(netip.Addr) bool
+	// CheckMachine, if set, refuses the ports of the node's own machine.
+	CheckMachine func(netip.AddrPort) error
 }
 
 // Download gets the file at a URL, and keeps it in the directory dir until done is called. It reaches what tasks reach
@@ -66,7 +68,8 @@ func Download(ctx context.Context, source, checksum, dir string, route Route) (s
 	if lacksIPv4 || route.IsPublic != nil {
 		nat64, _ = ipv6only.FindNAT64(ctx) // the rules below still know the usual prefix, and the metadata address
 	}
-	return download(ctx, source, checksum, dir, route, func(a netip.Addr) bool {
+	return download(ctx, source, checksum, dir, route, func(to netip.AddrPort) bool {
+		a := to.Addr()
 		if lacksIPv4 && ipv6only.IsMetadata(a) {
 			return false
 		}
@@ -74,12 +77,13 @@ func Download(ctx context.Context, source, checksum, dir string, route Route) (s
 			a = inner
 		}
 		isRemote := packet.IsRemote(a, func(netip.Addr) bool { return false })
-		return isRemote && (route.IsPublic == nil || route.IsPublic(a))
+		isMetadata := packet.IsMetadata(netip.AddrPortFrom(a, to.Port()))
+		return isRemote && !isMetadata && (route.IsPublic == nil || route.IsPublic(a))
 	})
 }
 
 func download(
-	ctx context.Context, source, checksum, dir string, route Route, allowed func(netip.Addr) bool,
+	ctx context.Context, source, checksum, dir string, route Route, allowed func(netip.AddrPort) bool,
 ) (s Source, done func(), err error) {
 	if _, err := CheckURL(source, checksum); err != nil {
 		return Source{}, nil, err
@@ -95,12 +99,15 @@ func download(
 	// The rule is applied to each address that is dialed, so also after a redirect, and whatever a name resolves to.
 	dialer := &net.Dialer{Control: func(_, address string, _ syscall.RawConn) error {
 		switch to, err := netip.ParseAddrPort(address); {
-		case err == nil && allowed(to.Addr()):
+		case err == nil && allowed(to):
+			if route.CheckMachine != nil {
+				return route.CheckMachine(to)
+			}
 			return nil
 		case route.IsPublic != nil:
 			return errors.New("this stack's builds reach only public addresses")
 		}
-		return errors.New("a build cannot reach the node's loopback or link-local addresses")
+		return errors.New("a build cannot reach the node's loopback or link-local addresses, or a metadata service")
 	}}
 	client := http.Client{Transport: &http.Transport{
 		Proxy: route.Proxy.ForRequest, DialContext: dialer.DialContext, DisableKeepAlives: true,

@@ -1,6 +1,7 @@
 package layer
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -35,6 +36,13 @@ func TestDownload(t *testing.T) {
 		!strings.Contains(err.Error(), "cannot reach the node's loopback") || strings.Contains(err.Error(), "token") {
 		t.Errorf("the node's loopback: %v", err)
 	}
+
+	closed := Route{CheckMachine: func(netip.AddrPort) error { return errors.New("its own machine") }}
+	_, _, err = download(t.Context(), server.URL, "", t.TempDir(), closed, func(netip.AddrPort) bool { return true })
+	if err == nil || requests.Load() > 0 || !strings.Contains(err.Error(), "its own machine") {
+		t.Errorf("a port of the machine: got %v after %d requests, want a refusal", err, requests.Load())
+	}
+
 	right, wrong := digest.FromString("data").String(), digest.FromString("other").String()
 	for _, c := range []struct {
 		path, checksum string
@@ -50,7 +58,7 @@ func TestDownload(t *testing.T) {
 		{"/short", "", 1, "unexpected EOF"},
 	} {
 		var dials atomic.Int32
-		allowed := func(netip.Addr) bool { return int(dials.Add(1)) <= c.dials }
+		allowed := func(netip.AddrPort) bool { return int(dials.Add(1)) <= c.dials }
 		source, done, err := download(t.Context(), server.URL+c.path, c.checksum, t.TempDir(), direct, allowed)
 		var got string
 		if err != nil {

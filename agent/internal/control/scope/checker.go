@@ -122,6 +122,7 @@ func (c *Checker) owns(labels map[string]string) bool {
 // uses lists everything that a spec asks for.
 func (c *Checker) uses(s *swarm.ServiceSpec) []use {
 	all := slices.Concat(fieldUses(s), labelUses(s), c.networkUses(s), c.portUses(s), c.siteUses(s), c.offSiteUses(s))
+	all = append(all, c.machineUses(s)...)
 	if container := s.TaskTemplate.ContainerSpec; container != nil {
 		all = slices.Concat(all, kernelUses(container), c.mountUses(s), c.contentUses(s))
 	}

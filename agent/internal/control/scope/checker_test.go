@@ -139,6 +139,7 @@ type specCase struct {
 
 var specCases = []specCase{
 	{``, "", false},
+	{`"Hosts":["host-gateway db"]`, "extra_hosts: access to the node's machine at host-gateway needs an admin", true},
 	{`"Mounts":[{"Type":"bind","Source":"/etc","Target":"/d"}]`, "volumes: the node's path /etc needs an admin", true},
 	{`"Mounts":[{"Source":"/","Target":"/d","ReadOnly":true,"BindOptions":{"Propagation":"shared",` +
 		`"NonRecursive":true,"CreateMountpoint":true,"ReadOnlyNonRecursive":true,` +

@@ -33,7 +33,7 @@ const (
 		TaskTemplate.Placement.Platforms.OS
 		Container.Command Container.Args Container.Hostname Container.Env Container.Dir Container.User Container.Groups
 		Container.Init Container.StopSignal Container.TTY Container.OpenStdin Container.ReadOnly
-		Container.StopGracePeriod Container.Hosts Container.Isolation Container.Sysctls Container.CapabilityDrop
+		Container.StopGracePeriod Container.Isolation Container.Sysctls Container.CapabilityDrop
 		Container.Privileges.NoNewPrivileges
 		Container.Healthcheck.Test Container.Healthcheck.Interval Container.Healthcheck.Timeout
 		Container.Healthcheck.StartPeriod Container.Healthcheck.StartInterval Container.Healthcheck.Retries
@@ -50,6 +50,7 @@ const (
 		TaskTemplate.Networks.Target TaskTemplate.Networks.Aliases
 		TaskTemplate.LogDriver.Name TaskTemplate.LogDriver.Options
 		Container.Image Container.Labels Container.CapabilityAdd Container.Ulimits.Name Container.OomScoreAdj
+		Container.Hosts
 		Container.Privileges.Seccomp.Mode Container.Privileges.AppArmor.Mode
 		Container.Secrets.SecretID Container.Secrets.SecretName Container.Configs.ConfigID Container.Configs.ConfigName
 		Container.Mounts.Type Container.Mounts.Source Container.Mounts.ReadOnly Container.Mounts.ClusterOptions

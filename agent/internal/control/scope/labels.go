@@ -37,7 +37,7 @@ var (
 		state.LabelUpdateSnapshot, state.LabelTemporary, devices.ProblemsLabel, LabelAllowRemoval,
 		state.LabelMayFinish,
 		state.LabelProjectBinds, // backups of paths go only to the swarm's store, which no deployer reads
-		egresslist.Label,        // it only narrows what a task reaches
+		egresslist.Label,        // machineUses checks the entries that do more than narrow
 		state.LabelAliases,      // they apply only in the stack's own networks
 		// The values of these have checks of their own.
 		state.LabelWeb, state.LabelVolumeOffSite, sched.LabelLinkedVolumes, state.LabelBesidePaths,

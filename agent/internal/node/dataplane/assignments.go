@@ -111,7 +111,7 @@ func (as *Assignments) Restore(a state.Assignments) {
 // Assign applies new assignments from a session, and calls inForce once the data plane routes by them. The list of
 // tasks is saved before the worker receives it. After a crash, the file therefore names every container that this node
 // has created, and none is removed as a leftover. Each order to stop a task is saved first, too, or a node without a
-// leader might start that task again. So is each change of an egress list.
+// leader might start that task again. So is each change of what a task may reach.
 func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 	had := as.Get().Tasks
 	as.apply(a, func() {
@@ -133,7 +133,7 @@ func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 func equalAfterCrash(a, b state.AssignedTask) bool {
 	sameLabels := maps.Equal(a.ServiceLabels, b.ServiceLabels)
 	sameList := sameLabels || egresslist.In(a.ServiceLabels).Equal(egresslist.In(b.ServiceLabels))
-	return equallyStopped(a, b) && sameList
+	return equallyStopped(a, b) && sameList && a.Machine.Equal(b.Machine)
 }
 
 // equallyStopped reports whether both versions of a task, or neither, have the order to stop.

@@ -2,43 +2,17 @@ package dataplane
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net/netip"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/netstack"
 )
 
 // ServeEgress gives a sandbox with one device a task's egress and the host's name servers, until ctx ends. The sandbox
 // gets a stack of its own, which knows no network, node or name of the swarm. The caller closes the handover.
-func ServeEgress(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
-	return serveEgress(ctx, h, nil, log)
-}
-
-// PublicNetwork implements engine.PublicNetwork. It returns the node's firewall, which knows the other nodes, or nil
-// while the node is in no swarm.
-type PublicNetwork func() *firewall.Firewall
-
-// Contains reports whether an address is public. Outside a swarm none is, because only deployers are confined.
-func (p PublicNetwork) Contains(a netip.Addr) bool {
-	w := p()
-	return w != nil && w.IsPublic(a)
-}
-
-// Serve is ServeEgress for a step that may reach only public addresses.
-func (p PublicNetwork) Serve(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
-	w := p()
-	if w == nil {
-		return errors.New("this node is in no swarm")
-	}
-	step := firewall.Task{ID: "build", ServiceID: "build", List: egresslist.In(egresslist.Confine(nil))}
-	return serveEgress(ctx, h, w.Open(step), log)
-}
-
-func serveEgress(ctx context.Context, h *sandbox.Handover, filter *firewall.Filter, log *slog.Logger) error {
+func ServeEgress(ctx context.Context, h *sandbox.Handover, filter *firewall.Filter, log *slog.Logger) error {
 	d := &h.Devices[0]
 	stack, err := netstack.New(netstack.Config{MTU: d.MTU, Logger: log})
 	if err != nil {

@@ -9,6 +9,7 @@
 //	                names that Compose projects expect
 //	task_attach.go  attaches sandboxes; hostports.go checks their host-mode ports
 //	egress.go       gives each task its service's egress list; egress_running.go adapts a task that already runs
+//	machine.go      says which ports of the machine a task reaches; machine_served.go has those that need no entry
 //	drain.go        decides how long a stopping task waits for its clients
 //	resolve.go      resolves names for meshswarm proxy
 //	meshkey.go      stores and rotates the node's WireGuard key

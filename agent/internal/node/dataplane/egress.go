@@ -40,6 +40,11 @@ type egressLists struct {
 type assignedList struct {
 	labels map[string]string
 	list   *egresslist.List
+	// rule follows from machine and list. service and version are those of the task.
+	machine state.TaskMachine
+	rule    firewall.MachineRule
+	service string
+	version uint64
 }
 
 func newEgressLists(w *firewall.Firewall, dir func(task string) string, log *slog.Logger) *egressLists {
@@ -68,12 +73,19 @@ func (e *egressLists) assign(a state.Assignments) {
 		// The leader deletes a removed service, and with it the labels, without waiting for a node that it has lost.
 		stops := state.Rank(t.Task.DesiredState) >= state.Rank(swarm.TaskStateShutdown)
 		serviceIsGone := stops && len(t.ServiceLabels) == 0
-		if known && (serviceIsGone || maps.Equal(t.ServiceLabels, last.labels)) {
+		isSame := maps.Equal(t.ServiceLabels, last.labels) && t.Machine.Equal(last.machine)
+		if known && (serviceIsGone || isSame) {
 			next[id] = last
 			continue
 		}
 		list := egresslist.In(t.ServiceLabels)
-		next[id] = assignedList{t.ServiceLabels, list}
+		next[id] = assignedList{
+			labels: t.ServiceLabels, list: list, machine: t.Machine, rule: machineRuleOf(t, list),
+			service: t.Task.ServiceID, version: t.Task.ServiceVersion(),
+		}
+		if f := e.filters[id]; f != nil {
+			f.SetMachine(next[id].rule)
+		}
 		if f := e.filters[id]; f != nil && !list.Equal(f.List()) {
 			e.changeLocked(t, f, list)
 		}
@@ -92,9 +104,10 @@ func (e *egressLists) open(t state.AssignedTask) *firewall.Filter {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if current, ok := e.assigned[id]; ok {
-		task.List = current.list
+		task.List, task.Machine = current.list, current.rule
 	} else {
 		task.List = egresslist.In(t.ServiceLabels)
+		task.Machine = machineRuleOf(t, task.List)
 	}
 	e.filters[id] = e.firewall.Open(task)
 	return e.filters[id]

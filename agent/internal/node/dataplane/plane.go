@@ -29,6 +29,8 @@ type Config struct {
 	Seal     datadir.Sealer
 	Sockets  *handover.Sockets
 	Relays   relay.ClientConfig
+	// HTTPProxy is the URL of the node's stored proxy, or "".
+	HTTPProxy string
 	// Assigned is called after each change of the assignments, before the mesh has the new peers. Tasks is called last,
 	// with the assigned tasks.
 	Assigned func()
@@ -83,6 +85,8 @@ type Plane struct {
 func New(c Config) (*Plane, error) {
 	s := c.Settings
 	p := &Plane{cfg: c, Budget: newBudget(), Firewall: firewall.New(s.Logger)}
+	served := newServedPorts(c.Sockets, c.HTTPProxy)
+	p.Firewall.SetServed(served.has)
 	p.egress = newEgressLists(p.Firewall, p.sandboxDir, s.Logger)
 	if err := p.buildMesh(); err != nil {
 		return nil, err
@@ -106,7 +110,10 @@ func New(c Config) (*Plane, error) {
 	})
 	assignments := c.assignments()
 	assignments.tables, assignments.sites = p.Stack.SetTables, p.Web
-	assignments.egress = p.egress.assign
+	assignments.egress = func(a state.Assignments) {
+		served.assign(a)
+		p.egress.assign(a)
+	}
 	assignments.peers = func(peers []mesh.Peer) error {
 		c.Assigned()
 		p.Relays.Refresh()

@@ -70,6 +70,7 @@ func (a *TaskAttacher) Attach(ctx context.Context, t state.AssignedTask, h *sand
 		a.plane.egress.close(t.Task.ID)
 		return errors.Join(err, att.Close())
 	}
+	a.plane.recordOpenPorts(ctx, t.Task.ID, att.egress, flows)
 	a.mu.Lock()
 	a.tasks[t.Task.ID] = att
 	a.mu.Unlock()
