@@ -67,8 +67,8 @@ func (m *manual) backUpEverything(t *testing.T) {
 	}
 	m.exec(t, "blog_thumbnails", "sh", "-c", "echo small >/srv/cache/picture")
 	task := m.On(t, 1, "service", "ps", "--quiet", "blog_app")
-	setup := m.block(t, offSite, 1)
-	m.RunCommands(t, 1, strings.TrimSpace(setup)+" --volumes=false")
+	makeKey, setup, _ := strings.Cut(strings.TrimSpace(m.block(t, offSite, 1)), "\n")
+	m.RunCommands(t, 1, makeKey+"\n"+setup+" --volumes=false")
 	shows(": include volumes", "status")
 	out := m.RunCommands(t, 1, setup)
 	for _, want := range []string{"volume blog_uploads", "image postgres:17 is not in", "versioning"} {
