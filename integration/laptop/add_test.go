@@ -84,7 +84,7 @@ const shop = `services:
     build: .
     image: shop:1
     environment: {REDIS: ""}
-    x-web: shop.internal:8080
+    x-web: shop.test:8080
     deploy: {mode: global}
 `
 
@@ -155,8 +155,8 @@ func TestFromLaptop(t *testing.T) {
 	// The site answers at a worker, and from the task behind the NAT, too.
 	tasks := map[string]bool{}
 	lab.Eventually(t, time.Minute, "answers of three tasks", func() error {
-		name, err := laptop.Run("curl -fsS --cacert ca.pem --resolve shop.internal:443:192.0.2.2 " +
-			"https://shop.internal/name")
+		name, err := laptop.Run("curl -fsS --cacert ca.pem --resolve shop.test:443:192.0.2.2 " +
+			"https://shop.test/name")
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, name)
 		}

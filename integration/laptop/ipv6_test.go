@@ -21,7 +21,7 @@ CMD ["/probe", "serve"]
   plain:
     build: .
     image: plain:1
-    x-web: shop.internal:8080
+    x-web: shop.test:8080
     deploy: {placement: {constraints: [node.hostname == node1]}}
   nat64:
     image: example.com/probe:1
@@ -50,8 +50,8 @@ func TestIPv6Only(t *testing.T) {
 	wantText(t, laptop.Must(t, "cd shop; meshswarm deploy --build --wait shop"), "reached "+ipv6Host)
 
 	laptop.Must(t, "meshswarm web ca >ca.pem")
-	awaitText(t, laptop, "curl -fsS --cacert ca.pem --resolve 'shop.internal:443:[2001:db8:1::2]' "+
-		"-o /dev/null -w 'status %{http_code}' https://shop.internal/", "status 200")
+	awaitText(t, laptop, "curl -fsS --cacert ca.pem --resolve 'shop.test:443:[2001:db8:1::2]' "+
+		"-o /dev/null -w 'status %{http_code}' https://shop.test/", "status 200")
 	awaitText(t, laptop, "meshswarm doctor node1 | tr -s ' '", "node1 limited internet IPv6 only, without NAT64")
 
 	for _, c := range []struct{ service, probe, want string }{

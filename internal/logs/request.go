@@ -29,7 +29,8 @@ type Request struct {
 	Duration           time.Duration
 	// Task is the ID of the task that was tried last.
 	Task string
-	// Reason says why a status is 500 or more. docs/reference/sites.md lists the values.
+	// Reason says why a status is 500 or more, or why the node has sent 403.
+	// docs/reference/sites.md lists the values.
 	Reason string
 	// Client and Bytes, the size of the response's body, are recorded only for a site with the option log.
 	Client string

@@ -109,8 +109,8 @@ type AssignedWeb struct {
 	// Inherits is View.InheritsGuards, and Open has the service's part of Cluster.OpenRoutes.
 	Inherits bool     `json:"Inherits,omitempty"`
 	Open     []string `json:"Open,omitempty"`
-	// Pools are the swarm's own addresses, if Service.AllowsByPool is set. The option allow then admits tasks only by a
-	// subnet that lies inside one of them.
+	// Pools are the swarm's own addresses, if a site has the option allow and Service.AllowsByPool is set. The option
+	// then admits tasks only by a subnet that lies inside one of them.
 	Pools []netip.Prefix `json:"Pools,omitempty"`
 }
 
@@ -121,8 +121,8 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 		return nil
 	}
 	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: v.InheritsGuards()}
-	if c := v.Cluster(); c != nil && s.AllowsByPool {
-		w.Pools = append(slices.Clone(c.DefaultAddrPool), c.UniqueLocal())
+	if s.AllowsByPool && slices.ContainsFunc(sites, func(site Site) bool { return site.Allow != "" }) {
+		w.Pools = v.ownSubnets()
 	}
 
 	for _, site := range sites {
@@ -140,6 +140,36 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 		}
 	}
 	return w
+}
+
+// ownSubnets returns the swarm's address pools, and the subnets of the networks that lie outside them. Only an admin
+// can choose such a subnet.
+func (v View) ownSubnets() []netip.Prefix {
+	c := v.Cluster()
+	if c == nil {
+		return nil
+	}
+
+	own := append(slices.Clone(c.DefaultAddrPool), c.UniqueLocal())
+	for _, n := range v.Networks() {
+		if n.IPAM == nil {
+			continue
+		}
+		for _, config := range n.IPAM.Configs {
+			subnet, err := netip.ParsePrefix(config.Subnet)
+			if err == nil && !IsInside(subnet, own) {
+				own = append(own, subnet.Masked())
+			}
+		}
+	}
+	return own
+}
+
+// IsInside reports whether all of a subnet lies in one of the pools.
+func IsInside(subnet netip.Prefix, pools []netip.Prefix) bool {
+	return slices.ContainsFunc(pools, func(pool netip.Prefix) bool {
+		return pool.Bits() <= subnet.Bits() && pool.Contains(subnet.Addr())
+	})
 }
 
 // UniqueLocal returns a swarm's part of the private IPv6 addresses (RFC 4193). It is derived from the swarm's ID, so

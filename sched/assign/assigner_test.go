@@ -266,7 +266,8 @@ func (w *randomStore) service() *state.Service {
 		s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(rapid.Uint64Range(1, 2).Draw(w.T, "replicas"))}
 	}
 	if w.chance("sites", 3) {
-		s.Spec.Labels[state.LabelWeb] = w.pick("site", "a.test:80", "b.test:80,auth=users")
+		s.Spec.Labels[state.LabelWeb] = w.pick("site", "a.test:80", "b.test:80,auth=users", "c.test:80,allow=::/0")
+		s.AllowsByPool = true
 	}
 	if w.chance("port", 3) {
 		s.Endpoint.Ports = []swarm.PortConfig{{PublishedPort: 8080, TargetPort: 80, PublishMode: "host"}}

@@ -34,6 +34,7 @@ func (d *dirty) note(v state.View, c state.Change) {
 		old, _ := c.Old.(*state.Network)
 		next, _ := c.New.(*state.Network)
 		d.ingress = d.ingress || ingressStateOf(old) != ingressStateOf(next)
+		d.noteSites(v, "allow=")
 	case *state.Node:
 		d.nodes[o.ID] = struct{}{}
 		old, _ := c.Old.(*state.Node)
@@ -94,7 +95,7 @@ func sameServiceForTasks(a, b *state.Service) bool {
 }
 
 // noteSites adds the services that have sites, with an option if that is not empty. Their rows have the swarm's
-// settings for sites, and the users in secrets.
+// settings for sites, the users in secrets, and the networks' subnets.
 func (d *dirty) noteSites(v state.View, option string) {
 	for _, s := range v.Services() {
 		if label := s.Spec.Labels[state.LabelWeb]; label != "" && strings.Contains(label, option) {

@@ -52,13 +52,15 @@ func (l *logins) check(ctx context.Context, hash, password string) int {
 
 // authorize reports whether the request has the password of one of the site's users. If not, it answers.
 func (e *exchange) authorize() bool {
+	from := e.site.guards.auth
+	users := from.assigned.Users[from.Auth] // none if the secret is missing
 	status := http.StatusUnauthorized
 	if user, password, ok := e.in.BasicAuth(); ok {
-		if hash, exists := e.site.users[user]; exists {
+		if hash, exists := users[user]; exists {
 			e.user = user
 			status = e.server.logins.check(e.in.Context(), hash, password)
 		} else {
-			for _, other := range e.site.users { // an unknown user takes as long as a wrong password
+			for _, other := range users { // an unknown user takes as long as a wrong password
 				status = max(status, e.server.logins.check(e.in.Context(), other, rand.Text()))
 				break
 			}
@@ -67,7 +69,7 @@ func (e *exchange) authorize() bool {
 	if status == http.StatusOK {
 		return true
 	}
-	e.Header().Set("WWW-Authenticate", `Basic realm="`+e.site.Route()+`", charset="UTF-8"`)
+	e.Header().Set("WWW-Authenticate", `Basic realm="`+from.Route()+`", charset="UTF-8"`)
 	e.page(status)
 	return false
 }

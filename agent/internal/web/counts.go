@@ -21,6 +21,8 @@ type counters struct {
 	// to have come through an untrusted proxy.
 	limited      atomic.Uint64
 	limitedProxy atomic.Pointer[time.Time]
+	// refusalRecorded is the second of the latest refusal that was recorded without the option log, in Unix time.
+	refusalRecorded atomic.Int64
 }
 
 // add counts a request whose response begins after latency. So a download or a stream does not count as slow.

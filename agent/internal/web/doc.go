@@ -11,12 +11,13 @@
 //	proxying   forwarded.go builds the request for a task; relay.go returns the response; pool.go retries
 //	streams    tunnel.go joins the two ends of a WebSocket; pass.go is for TLS that a node without keys passes on
 //	balancing  balance.go chooses a task by its recent behavior (standing.go); task.go keeps its idle connections
-//	options    options.go (headers, allow, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites
+//	options    options.go (headers, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites
 //	           that set them pay for them
 //	rates      rate.go decides which limit a request counts against; rate_buckets.go has the clients' counts
 //	probes     probe.go sends a task the request that it has to answer in an update
 //	failures   counts.go and failures.go count them for `status`; record.go describes each one for `web logs`
-//	guards     are the options that refuse requests; paths.go keeps other spellings of a path from evading them
+//	guards     are the options that refuse requests; guards.go applies inherited ones, and allow; private_domains.go
+//	           closes .internal and the like; paths.go keeps other spellings of a path from evading any of them
 //
 // A new option of a site is parsed in raft/state/site_options.go, checked against the swarm in
 // agent/internal/control/service_sites.go, and applied here.

@@ -6,19 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
-	// authPatience is how long the whole answer of an authentication service may take, unless the site has a timeout.
+	// authPatience is how long the whole answer of an authentication service may take, unless the site with auth-url
+	// has a timeout.
 	authPatience = 30 * time.Second
 	// maxAuthBody limits the body of that answer, in bytes.
 	maxAuthBody = 256 << 10
@@ -47,15 +45,12 @@ type forwardAuth struct {
 	headers []string
 }
 
-// prepareAuth finds the authentication service of each site in asking.
-func (rs *routes) prepareAuth(asking []*site, services map[string]state.AssignedService) {
-	sites := slices.Concat(slices.Collect(maps.Values(rs.hosts))...)
-	all := make([]state.ServiceSite, len(sites))
-	for i, s := range sites {
-		all[i] = state.ServiceSite{Service: services[s.service].Name, Site: s.Site}
-	}
+// prepareAuth finds the authentication service of each site in asking. An inherited URL means what it does in the stack
+// that has written it.
+func (rs *routes) prepareAuth(asking []*site) {
+	sites, all := rs.servedSites()
 	for _, s := range asking {
-		i, byName, err := s.FindAuthSite(services[s.service].Stack, all)
+		i, byName, err := s.FindAuthSite(s.guards.authURL.stack, all)
 		a := &forwardAuth{err: err, byName: byName, headers: s.AuthHeaders.List()}
 		s.options.auth = a
 		if err == nil {
@@ -68,7 +63,7 @@ func (rs *routes) prepareAuth(asking []*site, services map[string]state.Assigned
 // askAuth reports whether the site's authentication service admits the request. If not, it answers.
 func (e *exchange) askAuth() bool {
 	a := e.site.options.auth
-	ctx, cancel := context.WithTimeout(e.in.Context(), cmp.Or(e.site.Timeout, authPatience))
+	ctx, cancel := context.WithTimeout(e.in.Context(), cmp.Or(e.site.guards.authURL.Timeout, authPatience))
 	defer cancel()
 	resp, text, err := a.ask(ctx, e)
 	if err != nil {

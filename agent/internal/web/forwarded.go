@@ -138,6 +138,9 @@ func (e *exchange) clientAddr() netip.Addr {
 	return addr
 }
 
+// isTask reports whether the client is a task. As a trusted proxy, a task reports other clients.
+func (e *exchange) isTask() bool { return e.conn.fromTask && e.clientAddr() == e.conn.addr }
+
 // parseForwardedAddr reads an entry of X-Forwarded-For. Some load balancers write it with a port.
 func parseForwardedAddr(text string) (netip.Addr, error) {
 	if addr, err := netip.ParseAddr(text); err == nil {

@@ -30,6 +30,7 @@ import (
 )
 
 // TestOAuth2Proxy runs the manual's example with the real program. Only its address and its identity provider differ.
+// Another stack has two paths below the site: one inherits the login, and one is public.
 func TestOAuth2Proxy(t *testing.T) {
 	program, err := exec.LookPath("oauth2-proxy")
 	if err != nil {
@@ -38,23 +39,26 @@ func TestOAuth2Proxy(t *testing.T) {
 	t.Parallel()
 	example, provider, n := oauth2Example(t), identityProvider(t), newNode(t)
 	for name, service := range example {
-		n.sites(name, service.Site)
-		assigned := n.a.Services[name]
-		assigned.Name, assigned.Stack = "shop_"+name, "shop"
-		n.a.Services[name] = assigned
+		n.deploy("shop", name, service.Site)
 	}
+	n.deploy("other", "api", "app.example.org/api:80 app.example.org/api/hook:80,public")
 	n.task("oauth2-proxy", "proxy", nil)
 	addr := startOAuth2Proxy(t, program, example["oauth2-proxy"], provider.URL)
 	n.mu.Lock()
 	n.tasks[netip.AddrFrom4([4]byte{10, 0, 0, 1})] = addr
 	n.mu.Unlock()
-	n.task("app", "app", func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, r.RequestURI, " for ", r.Header["X-Auth-Request-Email"])
-	})
+	for _, service := range []string{"app", "api"} {
+		n.task(service, service, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, service, " ", r.RequestURI, " for ", r.Header["X-Auth-Request-Email"])
+		})
+	}
 
 	n.client.Jar, _ = cookiejar.New(nil)
 	const wanted = "https://app.example.org/orders/7?tab=a&b=c"
 	claim := []string{"X-Auth-Request-Email", "root@example.org"}
+	n.wantStatuses("403", "https://app.example.org/api/users", claim...)
+	n.want("200 api /api/hook for []", "https://app.example.org/api/hook", claim...)
+
 	page, _ := io.ReadAll(n.get("GET", wanted, claim...).Body)
 	form := regexp.MustCompile(`(?s)<form method="GET" action="(.*?)">.*?name="rd" value="(.*?)".*Sign in with`).
 		FindStringSubmatch(string(page))
@@ -80,7 +84,8 @@ func TestOAuth2Proxy(t *testing.T) {
 	if back := redirectOf(t, n.get("GET", callback)); back != wanted {
 		t.Errorf("the login ends at %s", back)
 	}
-	n.want("200 /orders/7?tab=a&b=c for [ada@example.org]", wanted, claim...)
+	n.want("200 app /orders/7?tab=a&b=c for [ada@example.org]", wanted, claim...)
+	n.want("200 api /api/users for [ada@example.org]", "https://app.example.org/api/users", claim...)
 }
 
 func redirectOf(t *testing.T, resp *http.Response) string {

@@ -20,8 +20,9 @@ type options struct {
 	host              string // for the tasks, or ""
 	// reserved has the names of the headers that a client cannot send to the tasks, with "-" for "_".
 	reserved map[string]bool
-	allow    []netip.Prefix
-	auth     *forwardAuth
+	// allowTasks is the part of allow that also admits tasks.
+	allow, allowTasks []netip.Prefix
+	auth              *forwardAuth
 	// rate is the limit of rateSite, which is this site or one above it. Both may be nil.
 	rate     *rateLimit
 	rateSite *site
@@ -41,7 +42,7 @@ func (rs *routes) prepareOptions(a *state.Assignments) {
 			guards = guardsOf(sites)
 		}
 		for _, s := range sites {
-			s.options = newOptions(s.Site, guards)
+			s.options = newOptions(s, guards)
 			if from := rateSiteOf(s, sites); from != nil { // a rate is a guard, so s has options
 				s.options.rateSite, s.options.rate = from, rateLimitOf(from.Site)
 				hasRates = true
@@ -52,17 +53,18 @@ func (rs *routes) prepareOptions(a *state.Assignments) {
 		}
 	}
 	if asking != nil {
-		rs.prepareAuth(asking, a.Services)
+		rs.prepareAuth(asking)
 	}
 	if hasRates {
 		rs.nodeAddrs = nodeAddrs(a.Nodes)
 	}
 }
 
-func newOptions(s *state.Site, guards []guard) *options {
+func newOptions(s *site, guards []guard) *options {
 	changesMessages := s.Headers != "" || s.RequestHeaders != "" || s.HSTS || s.Compress
 	refusesSome := s.Allow != "" || s.AuthURL != "" || s.Status != 0 || s.MaxBody != 0 || s.Rate != ""
-	if !changesMessages && !refusesSome && guards == nil {
+	isPrivate := s.guards.clients != state.AnyClients
+	if !changesMessages && !refusesSome && !isPrivate && guards == nil {
 		return nil
 	}
 	o := &options{
@@ -82,11 +84,26 @@ func newOptions(s *state.Site, guards []guard) *options {
 	for _, name := range s.AuthHeaders.List() {
 		o.reserved[withHyphens(name)] = true
 	}
-	for _, text := range s.Allow.List() {
-		subnet, _ := netip.ParsePrefix(text) // an invalid one contains no address
-		o.allow = append(o.allow, subnet)
+	if s.Public {
+		o.reserveAuthHeaders()
+	}
+	if from := s.guards.allow; from != nil {
+		o.allow, o.allowTasks = allowedSubnets(from)
 	}
 	return o
+}
+
+// reserveAuthHeaders keeps the clients of a public site from naming a user in the headers that the host's other sites
+// get from their authentication service: the application behind them may be the same. Credentials stay, because the
+// application checks them.
+func (o *options) reserveAuthHeaders() {
+	for _, g := range o.guards {
+		for _, name := range g.site.AuthHeaders.List() {
+			if name != "Authorization" && name != "Cookie" {
+				o.reserved[withHyphens(name)] = true
+			}
+		}
+	}
 }
 
 func headerOf(lines state.Lines) http.Header {
@@ -112,11 +129,10 @@ func withHyphens(name string) string {
 
 // admit reports whether a request may go on to a site with options. If not, it answers.
 func (e *exchange) admit() bool {
-	switch allow := e.site.options.allow; {
+	switch {
 	case e.site.evadesGuard(e.in.URL.EscapedPath()):
 		e.page(http.StatusBadRequest)
-	case allow != nil && !anyContains(allow, e.clientAddr()):
-		e.page(http.StatusForbidden)
+	case !e.admitAddress(): // admitAddress has answered
 	case e.site.Status != 0:
 		e.page(e.site.Status)
 	default:

@@ -146,7 +146,7 @@ func TestRequestHeaders(t *testing.T) {
 
 func TestAllow(t *testing.T) {
 	const forbidden = "403 403 Forbidden"
-	const label = "a.test:80 a.test/admin:80,allow=192.0.2.0/24,allow=2001:db8::/32 a.test/admin/open:80 " +
+	const label = "a.test:80 a.test/admin:80,allow=192.0.2.0/24,allow=2001:db8::/32 a.test/admin/open:80,public " +
 		"near.test:80,allow=127.0.0.1 far.test:80,allow=192.0.2.1,auth=users r.test,redirect=a.test,allow=192.0.2.1"
 	n := newNode(t)
 	n.sites("s", label)

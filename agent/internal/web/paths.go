@@ -44,14 +44,15 @@ func guardsOf(sites []*site) (guards []guard) {
 
 // checksClients reports whether a site refuses requests for another reason than their size or their rate.
 func (s *site) checksClients() bool {
-	return s.Auth != "" || s.Allow != "" || s.AuthURL != "" || s.Status != 0
+	return s.guards != siteGuards{} || s.Status != 0
 }
 
 // stricterThan reports whether the guard may refuse a request that a site admits.
 func (g guard) stricterThan(s *site) bool {
 	hasOtherRate := g.site.Rate != "" && g.site != s.options.rateSite
 	hasLowerMaxBody := g.site.MaxBody != 0 && (s.MaxBody == 0 || g.site.MaxBody < s.MaxBody)
-	return g.site.checksClients() || hasOtherRate || hasLowerMaxBody
+	hasOtherChecks := g.site.Status != 0 || !s.guards.include(g.site.guards)
+	return hasOtherChecks || hasOtherRate || hasLowerMaxBody
 }
 
 // pathHeaders replace the request's path in some frameworks, such as Zend and older versions of Symfony.

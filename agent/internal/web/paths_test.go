@@ -35,7 +35,7 @@ const (
 	reachesTask = http.StatusOK
 )
 
-// spellings has what becomes of requests if /kiosk/files has a guard, and /kiosk/files/open has none.
+// spellings has what becomes of requests if /kiosk/files has a guard, and /kiosk/files/open is public.
 var spellings = []struct {
 	name    string
 	want    int
@@ -99,7 +99,7 @@ func TestGuardsAndSpellings(t *testing.T) {
 	t.Parallel()
 	const nested = "below a guard that admits the client"
 	for option, own := range guardOptions {
-		open := "a.test:80,http a.test/kiosk/files/open:80,http "
+		open := "a.test:80,http a.test/kiosk/files/open:80,http,public "
 		if own == http.StatusTooManyRequests { // an exception needs its own rate
 			open = strings.TrimSpace(open) + ",rate=1000/s "
 		}
@@ -123,10 +123,11 @@ func TestGuardsAndSpellings(t *testing.T) {
 					n.sites(fmt.Sprint(i), label)
 					n.task(fmt.Sprint(i), fmt.Sprint("task", i), says("task"))
 				}
-				n.post("a.test", "/kiosk/files") // it uses up a rate
+				n.post("a.test", "/kiosk/files")                                       // it uses up a rate
+				replacesAllow := own == http.StatusForbidden || own == http.StatusGone // other sites inherit it
 				for _, c := range spellings {
 					want := c.want
-					if c.name == "escapes" && layout == nested {
+					if c.name == "escapes" && layout == nested && replacesAllow {
 						want = misspelled // they could evade the outer guard
 					} else if c.name == "like the exception" && own == http.StatusTooManyRequests {
 						want = misspelled // they could evade the exception's rate
@@ -148,7 +149,7 @@ func TestGuardsAndSpellings(t *testing.T) {
 func TestGuardsSideBySide(t *testing.T) {
 	n := newNode(t)
 	n.sites("s", "a.test:80,http,auth=users a.test/admin:80,http,allow=192.0.2.1 a.test/ADMIN,http,status=410 "+
-		"a.test/Admin:80,http a.test/Admin/Class,http,status=404 a.test/~ada@b:80,http "+
+		"a.test/Admin:80,http,public a.test/Admin/Class,http,status=404 a.test/~ada@b:80,http,public "+
 		"alone.test:80,http,allow=127.0.0.1 open.test:80,http open.test/admin:80,http "+
 		"size.test:80,http,max-body=2k size.test/upload:80,http,max-body=3k size.test/form:80,http,max-body=1k")
 	n.task("s", "t", says("s"))

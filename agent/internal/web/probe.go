@@ -40,7 +40,8 @@ func Probe(
 		Dial:   func(ctx context.Context, _ netip.Addr, at netip.AddrPort) (net.Conn, error) { return dial(ctx, at) },
 	}}
 	defer t.closeAll()
-	s := &site{Site: &of, options: newOptions(&of, nil)}
+	s := &site{Site: &of}
+	s.options = newOptions(s, nil)
 	request := s.probeRequest(ctx)
 	p := s.protocol(t, request)
 	const fresh = true

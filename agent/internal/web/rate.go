@@ -66,8 +66,7 @@ func (e *exchange) admitRate() bool {
 		return true
 	}
 	client := e.clientAddr()
-	isTask := e.conn.fromTask && client == e.conn.addr // as a trusted proxy, a task reports other clients
-	if isTask || e.routes.nodeAddrs[client] {
+	if e.isTask() || e.routes.nodeAddrs[client] {
 		return true
 	}
 	wait, isRepeated := e.server.buckets.take(limit, client)

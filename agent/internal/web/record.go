@@ -8,14 +8,20 @@ import (
 	"github.com/meshswarm/meshswarm/internal/logs"
 )
 
-// reasonFixedStatus is the reason of a request that the option status has answered.
-const reasonFixedStatus = "fixed-status"
+// The reasons for answers that are no failures. Each names the option that changes the answer.
+const (
+	reasonFixedStatus = "fixed-status"
+	reasonAllow       = "not-in-allow"
+	reasonAllowTasks  = "task-needs-own-subnet-in-allow"
+	reasonPrivate     = "private-domain-needs-public"
+)
 
-// record passes a request of a site to Config.Record if it has failed, or if the site has the option log.
+// record passes a request of a site to Config.Record if it has failed, if its refusal needs an explanation, or if the
+// site has the option log.
 func (e *exchange) record() {
 	isFixed := e.status == e.site.Status
 	failed := e.status >= http.StatusInternalServerError && !isFixed
-	wanted := failed || e.site.Log
+	wanted := failed || e.site.Log || e.explainsRefusal()
 	if !wanted || e.server.cfg.Record == nil {
 		return
 	}
@@ -35,4 +41,15 @@ func (e *exchange) record() {
 	}
 	s := e.site
 	e.server.cfg.Record(logs.Source{Stack: s.stack, Service: s.serviceName, ServiceID: s.service, Site: s.Route()}, r)
+}
+
+// explainsRefusal reports whether the request was refused by a rule that the site's options do not show, and is the
+// site's first such request in this second. Anybody can cause these refusals, so the others are not recorded.
+func (e *exchange) explainsRefusal() bool {
+	if e.reason != reasonPrivate && e.reason != reasonAllowTasks {
+		return false
+	}
+
+	second := e.began.Unix()
+	return e.site.counters.refusalRecorded.Swap(second) != second
 }

@@ -22,16 +22,19 @@ type routes struct {
 	needs       map[string]needs
 	headerless  *headerless
 	nodeAddrs   map[netip.Addr]bool // exempt from rate limits; nil if no site has one
+	advertised  map[netip.Addr]bool // admitted to private domains; nil if no site has one
 }
 
-// site is a state.Site with what serves it.
+// site is a state.Site with what serves it. Its Allow, Auth, AuthURL and AuthHeaders include what it inherits.
 type site struct {
 	*state.Site
 	service  string
 	pool     *pool
-	users    map[string]string // hashes by name
 	counters *counters
+	guards   siteGuards
 	options  *options // may be nil
+	// assigned has the passwords and settings of the site's service.
+	assigned *state.AssignedWeb
 	// stack and serviceName are recorded with the site's requests.
 	stack, serviceName string
 }
@@ -91,6 +94,7 @@ func (s *Server) Assign(a state.Assignments) {
 			site.pool.set(serving, hasOthers)
 		}
 	}
+	next.prepareGuards(a.Nodes)
 	next.prepareOptions(&a)
 	for k, t := range last.tasks {
 		// A task that has lost its route still answers the requests that it has.
@@ -123,7 +127,7 @@ func (rs *routes) addSites(service string, assigned *state.AssignedService, last
 	web := assigned.Web
 	rs.settings = web.Settings
 	for i := range web.Sites {
-		s := &site{Site: &web.Sites[i], service: service, users: web.Users[web.Sites[i].Auth]}
+		s := &site{Site: &web.Sites[i], service: service, assigned: web}
 		s.stack, s.serviceName = assigned.Stack, assigned.Name
 		if old := last.find(s.Host, s.Path); old != nil && old.Route() == s.Route() {
 			s.counters, s.pool = old.counters, old.pool

@@ -57,7 +57,7 @@ type Config struct {
 	Keys Keys
 	// Budget limits the memory of connections and requests. The default suits a large machine.
 	Budget *budget.Account
-	// Record takes the requests that have failed, and all of a site with the option log.
+	// Record takes the requests that have failed, some refused ones, and all of a site with the option log.
 	// It must not wait, and may be nil.
 	Record func(site logs.Source, r logs.Request)
 	Logger *slog.Logger
@@ -94,6 +94,7 @@ type Server struct {
 	clients  clients
 	logins   *logins
 	buckets  *buckets
+	machine  *machine
 	retired  atomic.Bool
 	requests atomic.Uint64 // since tend has last looked
 	resting  atomic.Bool   // tend has stopped looking
@@ -123,6 +124,7 @@ func New(cfg Config) *Server {
 		clients:  clients{budget: cfg.Budget},
 		logins:   newLogins(),
 		buckets:  newBuckets(),
+		machine:  &machine{interfaceAddrs: net.InterfaceAddrs},
 		changed:  make(chan struct{}, 1),
 		suspects: make(chan suspect, maxSuspects),
 	}

@@ -220,11 +220,13 @@ func (n *node) sites(service, label string, change ...func(*state.AssignedWeb)) 
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	web := &state.AssignedWeb{Sites: sites, Settings: state.WebSettings{HTTPPort: 8080, HTTPSPort: 8443}}
+	web := &state.AssignedWeb{
+		Sites: sites, Settings: state.WebSettings{HTTPPort: 8080, HTTPSPort: 8443}, Inherits: true,
+	}
 	for _, f := range change {
 		f(web)
 	}
-	n.a.Services[service] = state.AssignedService{ID: service, Web: web}
+	n.a.Services[service] = state.AssignedService{ID: service, Name: service, Web: web}
 	n.Assign(n.a)
 }
 
