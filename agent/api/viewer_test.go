@@ -387,12 +387,15 @@ func TestViewerStats(t *testing.T) {
 	}
 	// A viewer gets other tables.
 	all.Reasons, all.TroubledSites[0].Reasons, all.LoneImages[0].Reasons, all.Backups.Reasons = "", "", "", ""
+	all.TroubledSites[0].OpenProblem = ""
+	all.OpenSites = all.TroubledSites
 	all.BackupGaps[0].Err, all.BackupGaps[0].Reasons = "", ""
 	all.Verification.Err, all.Verification.Remedy, all.Verification.Unstarted, all.Verification.Reasons = "", "", "", ""
 	all.LostVolumes = nil // they include paths
 	all.VolumeSets = nil  // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError, node.Now.Disks[0].Path = "", ""
+	all.Nodes[0].Shortages[0].Destination, node.Now.Shortages[0].Destination = "", ""
 	for route, answer := range map[string]any{
 		"/meshswarm/stats": all, "/meshswarm/stats/nodes/{id}": node,
 		"/meshswarm/stats/services/{id}": goldentest.Filled[ownapi.ServiceHistory](),
