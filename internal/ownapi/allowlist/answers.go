@@ -124,7 +124,8 @@ const (
 	runFields  = `{Iteration Due Started Ended Error:t ExitCode =Reasons}`
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
-		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Rate Wildcard Guards{*} OpenProblem:t =Reasons`
+		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Rate Wildcard Guards{*}
+		OpenProblem:t =Reasons`
 
 	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
