@@ -18,7 +18,7 @@ func unpack(ctx context.Context, debs, full string, packages []string) error {
 	if err != nil {
 		return err
 	}
-	download := exec.CommandContext(ctx, "apt-get", append([]string{"download", "-q"}, names...)...)
+	download := apt(ctx, "apt-get", append([]string{"download", "-q"}, names...)...)
 	download.Dir = debs
 	if out, err := download.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s\napt-get download: %w: %s", lastLines(out), err, aptHint)
@@ -45,19 +45,26 @@ func closure(ctx context.Context, packages []string) ([]string, error) {
 		"depends", "--recurse", "--no-recommends", "--no-suggests", "--no-conflicts", "--no-breaks", "--no-replaces",
 		"--no-enhances",
 	}, packages...)
-	out, err := exec.CommandContext(ctx, "apt-cache", args...).Output()
+	out, err := apt(ctx, "apt-cache", args...).Output()
 	if err != nil && os.Getuid() == 0 {
 		// A new machine has no package lists yet.
 		if out, err := exec.CommandContext(ctx, "apt-get", "update", "-q").CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("%s\napt-get update: %w: %s", lastLines(out), err, aptHint)
 		}
-		out, err = exec.CommandContext(ctx, "apt-cache", args...).Output()
+		out, err = apt(ctx, "apt-cache", args...).Output()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("apt-cache depends %s: %w: %s", strings.Join(packages, " "), err, aptHint)
 	}
 	// A package that is asked for by name is never needless.
 	return slices.Compact(slices.Sorted(slices.Values(append(parseDepends(string(out)), packages...)))), nil
+}
+
+// apt returns a command of apt that ignores the machine's installed packages. It would otherwise prefer an installed
+// version that is newer than the mirror's, and fail to download it.
+func apt(ctx context.Context, program string, args ...string) *exec.Cmd {
+	options := []string{"-o", "Dir::State::status=/dev/null", "-o", "Dir::Cache::pkgcache="}
+	return exec.CommandContext(ctx, program, append(options, args...)...)
 }
 
 // aptHint says what a user can do when apt fails.

@@ -1,0 +1,9 @@
+package guards
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+)
+
+func TestMain(m *testing.M) { lab.Main(m) }
