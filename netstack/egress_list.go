@@ -53,7 +53,8 @@ func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last
 		return verdict{unlisted: true}
 	}
 
-	if v.site == nil && protocol == "tcp" && t.isWebPort(dst.Port()) && filter.ReachesSitesAt(to) {
+	mayBeSite := v.site == nil && protocol == "tcp" && t.SitePorts[dst.Port()] != nil
+	if mayBeSite && filter.ReachesSitesAt(to) && t.isWebPort(dst.Port()) { // that last test reads all published ports
 		v.site = t.SitePorts[dst.Port()]
 	}
 	if v.site == nil {

@@ -5,7 +5,7 @@
 // It sees no packets. netstack asks a task's Filter about each connection and DNS query, and ends the connections that
 // a changed list forbids.
 //
-//	firewall.go  what counts as public on this node
+//	firewall.go  what counts as public on this node; local_routes.go finds what else leads to its machine
 //	filter.go    the decisions for one task
 //	machine.go   the ports of the machine; machine_record.go reports who has asked for them
 //	learned.go   the addresses that a task has learned; learned_file.go stores them for the next agent
@@ -36,6 +36,7 @@ const (
 type Firewall struct {
 	log            *slog.Logger
 	interfaceAddrs func() ([]net.Addr, error)
+	localRoutes    func() ([]netip.Prefix, error)
 	interfaces     atomic.Pointer[interfaces]
 	nodes          atomic.Pointer[map[netip.Addr]bool]
 	served         func(protocol string, to netip.AddrPort) bool
@@ -47,11 +48,13 @@ type interfaces struct {
 	addrs  []netip.Prefix
 	listed time.Time
 	known  bool
+	// local has the results of localRoutes.
+	local []netip.Prefix
 }
 
 // New returns a firewall that knows no other nodes.
 func New(log *slog.Logger) *Firewall {
-	w := &Firewall{log: log, interfaceAddrs: net.InterfaceAddrs}
+	w := &Firewall{log: log, interfaceAddrs: net.InterfaceAddrs, localRoutes: localRoutes}
 	w.SetNodes(nil)
 	w.SetServed(func(string, netip.AddrPort) bool { return false })
 	return w
@@ -74,13 +77,15 @@ func (w *Firewall) IsPublic(a netip.Addr) bool {
 	})
 }
 
-// isOwn reports whether this machine has an address.
+// isOwn reports whether this machine has an address, or receives what is sent to it.
 func (w *Firewall) isOwn(a netip.Addr) bool {
 	own := w.listInterfaces()
 	if !own.known {
 		return canBind(a)
 	}
-	return slices.ContainsFunc(own.addrs, func(p netip.Prefix) bool { return p.Addr() == a })
+
+	isListed := slices.ContainsFunc(own.addrs, func(p netip.Prefix) bool { return p.Addr() == a })
+	return isListed || slices.ContainsFunc(own.local, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // listInterfaces returns the machine's addresses. If they cannot be listed, it keeps the last result.
@@ -102,6 +107,11 @@ func (w *Firewall) listInterfaces() *interfaces {
 	case err != nil:
 		next.addrs, next.known = last.addrs, last.known
 	}
+
+	if next.local, err = w.localRoutes(); err != nil && last != nil {
+		next.local = last.local
+	}
+
 	w.interfaces.Store(next)
 	return next
 }

@@ -25,6 +25,9 @@ func testFirewall() *Firewall {
 		}
 		return addrs, nil
 	}
+	w.localRoutes = func() ([]netip.Prefix, error) {
+		return []netip.Prefix{netip.MustParsePrefix("10.8.0.0/24")}, nil
+	}
 	w.SetNodes(map[netip.Addr]bool{netip.MustParseAddr("198.51.100.9"): true})
 	return w
 }

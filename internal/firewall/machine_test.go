@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"errors"
+	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
@@ -14,7 +15,7 @@ import (
 
 func TestCheckMachine(t *testing.T) {
 	const (
-		own    = "198.51.100.1:5432 172.17.0.1:5432 [2001:db8:1::1]:5432 [64:ff9b::198.51.100.1]:5432"
+		own    = "198.51.100.1:5432 172.17.0.1:5432 [2001:db8:1::1]:5432 [64:ff9b::198.51.100.1]:5432 10.8.0.7:5432"
 		always = "198.51.100.9:5432 172.17.0.2:5432 198.51.100.1:8080 172.17.0.1:53 172.17.0.1:0 "
 	)
 	for name, c := range map[string]struct {
@@ -64,6 +65,18 @@ func TestMachineIsClosedWithoutItsAddresses(t *testing.T) {
 	f := w.Open(Task{Machine: MachineRule{Closed: true}})
 	if got := f.CheckMachine("tcp", to("127.0.0.1:5432")); got != MachineRefused {
 		t.Errorf("got the verdict %d, want a refusal", got)
+	}
+}
+
+// Every Linux has a routed range that no interface lists: all of 127.0.0.0/8.
+func TestRoutedRangesAreTheMachine(t *testing.T) {
+	f := New(slog.New(slog.DiscardHandler)).Open(Task{Machine: MachineRule{Closed: true}})
+
+	verdicts := map[string]MachineVerdict{"127.9.9.9:5432": MachineRefused, "203.0.113.77:5432": MachineAllowed}
+	for text, want := range verdicts {
+		if got := f.CheckMachine("udp", to(text)); got != want {
+			t.Errorf("%s: got the verdict %d, want %d", text, got, want)
+		}
 	}
 }
 
