@@ -106,8 +106,10 @@ func (s *bodyShare) read(r *http.Request, limit int64) (body []byte, err error) 
 	if expected < 0 {
 		expected = limit
 	}
-	if s.bytes, err = take(r.Context(), s.room.bytes, min(expected, maxBodies/2)); err != nil {
-		return nil, err
+	if expected > freeCost {
+		if s.bytes, err = take(r.Context(), s.room.bytes, min(expected, maxBodies/2)); err != nil {
+			return nil, err
+		}
 	}
 
 	if body, err = jsonbody.Hold(r, limit); err != nil {

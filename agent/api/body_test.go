@@ -163,6 +163,23 @@ func TestCostlyRequestsTakeTurns(t *testing.T) {
 	}
 }
 
+// An exec must neither wait for slow uploads, nor keep a deploy waiting for as long as it runs.
+func TestShortBodyTakesNoRoom(t *testing.T) {
+	ended, cancel := context.WithCancel(t.Context())
+	cancel() // so any wait fails
+
+	share := &bodyShare{room: newBodyRoom()}
+	defer share.leave()
+
+	r := httptest.NewRequestWithContext(ended, http.MethodPost, "/exec/x/start", strings.NewReader(`{"Tty":true}`))
+	if err := share.admit(&route{}, r); err != nil {
+		t.Errorf("it has waited for room: %v", err)
+	}
+	if !share.room.bytes.TryAcquire(maxBodies) {
+		t.Error("two large deploys do not fit beside it")
+	}
+}
+
 // A viewer's exec must not be able to hold up the requests of others.
 func TestStreamGivesBackItsRoom(t *testing.T) {
 	s, _ := start(t, Config{Node: managerNode(newFakeCluster(t))})
