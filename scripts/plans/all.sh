@@ -94,7 +94,7 @@ linters &
 stage builds gotest ./integration/builds
 stage projects gotest ./integration/projects
 stage systemd gotest -skip "$trixie" ./integration/systemd
-prepare server-images go run ./integration/images/load -make meshswarm-example/{prometheus,servers}:1 # for guards
+prepare server-images go run ./integration/images/load -make meshswarm-example/{prometheus,rabbitmq,servers}:1
 if command -v micromamba >/dev/null; then
   prepare newest-image go run ./integration/images/load meshswarm-example/postgres-newest:1 # labs have no network
   stage newest-postgres gotest ./integration/copies -run Faults/WAL -args -postgres newest -seed 2
