@@ -86,14 +86,18 @@ func (a *adapter) findVersionsWithKeys(secret string, last version, keys map[str
 
 // screenSent reports the keys of a read-only path. Its next version replaces the deployed one whole.
 func (a *adapter) screenSent(p *place, secret string, t *tree) error {
-	if err := a.reportKeys(p.Path, t.keys); err != nil || len(t.keys.leftOut) == 0 {
+	if err := a.reportKeys(p.Path, t.keys); err != nil {
 		return err
 	}
 
 	last, err := a.lastVersion(secret)
+	if last.files == nil && len(t.keys.leftOut) == 0 {
+		return nil // without a sign of a key, a version that cannot be read must not prevent its replacement
+	}
 	if err != nil {
 		return err
 	}
+
 	keys, err := a.sentKeys(last, t)
 	if err != nil {
 		return err

@@ -132,12 +132,21 @@ func TestSentKeysAreRemoved(t *testing.T) {
 		})
 	}
 
-	t.Run("read-only", func(t *testing.T) {
-		s := &site{T: t, readOnly: true}
-		s.deployAs06("a=1 k/x=" + notYet)
-		s.deploy("a=1 k/x=" + storeFile)
-		s.expectPlan(warning)
-	})
+	for name, now := range map[string]string{"read-only": " k/x=" + storeFile, "read-only, and moved away": ""} {
+		t.Run(name, func(t *testing.T) {
+			s := &site{T: t, readOnly: true}
+			s.deployAs06("a=1 k/x=" + notYet)
+
+			s.deploy("a=1" + now)
+			s.expectPlan(warning)
+			if got := s.report.WithKeys; len(got) != 1 || got[0] != s.secrets[0].Spec.Name {
+				t.Errorf("the versions with keys are %q, want the first", got)
+			}
+
+			s.deploy("a=1" + now)
+			s.expectPlan("!" + warning)
+		})
+	}
 }
 
 func TestLargeKeystoresAreSecret(t *testing.T) {
