@@ -3,6 +3,7 @@ package scope
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -47,6 +48,8 @@ type Checker struct {
 	// own are the specs of the services in the scope. ours lists what they use, and others what all other services use.
 	own          []*swarm.ServiceSpec
 	ours, others *references
+	// othersSites is readOthersSites, which runs only once.
+	othersSites func() []state.Site
 	// planned holds the new networks, secrets and configs that were checked separately, so services may refer to them.
 	planned map[reference]bool
 	// owners caches, for ownerOf, the stack that owns each name. Its keys have no Stack.
@@ -64,6 +67,7 @@ func newChecker(v state.View, scope *state.Scope, engines func() []ownapi.SwarmV
 		engines = func() []ownapi.SwarmVolume { return nil }
 	}
 	c := &Checker{v: v, scope: scope, engines: engines, planned: map[reference]bool{}}
+	c.othersSites = sync.OnceValue(c.readOthersSites)
 	var others []*swarm.ServiceSpec
 	for _, spec := range specs {
 		if c.owns(spec.Labels) {

@@ -82,26 +82,30 @@ func (c *Checker) sharedGuards(site state.Site) string {
 	var allow state.Lines
 	var authURL string
 	var hasAuth bool
-	for _, s := range c.v.Services() {
-		if c.owns(s.Spec.Labels) {
-			continue
+	for _, other := range c.othersSites() {
+		isBelow := covers(site.Host, other.Host) && other.Path != "" && isAbove(site, other)
+		replaces := covers(other.Host, site.Host) && isAbove(other, site)
+		if isBelow || (replaces && other.Allow != "") {
+			allow = site.Allow
 		}
-
-		for _, other := range s.Sites() {
-			isBelow := covers(site.Host, other.Host) && other.Path != "" && isAbove(site, other)
-			replaces := covers(other.Host, site.Host) && isAbove(other, site)
-			if isBelow || (replaces && other.Allow != "") {
-				allow = site.Allow
-			}
-			if isBelow || (replaces && other.AuthURL != "") {
-				authURL = site.AuthURL
-			}
-			if isBelow || (replaces && other.Auth != "") {
-				hasAuth = site.Auth != ""
-			}
+		if isBelow || (replaces && other.AuthURL != "") {
+			authURL = site.AuthURL
+		}
+		if isBelow || (replaces && other.Auth != "") {
+			hasAuth = site.Auth != ""
 		}
 	}
 	return identity("guards", site.Public, allow, authURL, hasAuth)
+}
+
+// readOthersSites returns the sites of the services outside the scope.
+func (c *Checker) readOthersSites() (sites []state.Site) {
+	for _, s := range c.v.Services() {
+		if !c.owns(s.Spec.Labels) {
+			sites = append(sites, s.Sites()...)
+		}
+	}
+	return sites
 }
 
 // isAbove reports whether the path of a is that of b, or a prefix of it.
