@@ -188,9 +188,10 @@ func (o *orchestrator) reconcileSingle(s *serviceInfo) bool {
 // the output that its client has missed.
 const temporaryLife = time.Hour
 
-// expire removes a temporary service that its client has left behind.
+// expire removes a temporary service that its client has left behind. One that somebody has given sites stays, because
+// other sites may rely on their guards.
 func (o *orchestrator) expire(s *serviceInfo) {
-	if s.removed() || s.service.Spec.Labels[state.LabelTemporary] == "" {
+	if s.removed() || s.service.Spec.Labels[state.LabelTemporary] == "" || s.service.Sites() != nil {
 		return
 	}
 	b := o.b

@@ -9,7 +9,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -177,7 +176,7 @@ func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
 	u.draft.together()
 	c := *s.service
 	c.Spec, c.PreviousSpec = *c.PreviousSpec, nil
-	siteguard.KeepInRollback(u.b.view, &c.Spec)
+	u.keepGuards(s.service, &c.Spec)
 	c.Rebalance, c.PreStart = nil, nil
 	c.RegistryAuth, c.PreviousRegistryAuth = c.PreviousRegistryAuth, ""
 	c.Machine = c.Machine.RolledBack(c.SpecVersion)

@@ -47,8 +47,7 @@ func Keep(before, after Swarm, change Change, mayChange func(service string) boo
 
 // KeepInRollback gives the previous spec of a service the guards that a rollback to it would take from any URL. It
 // returns what would have been lost.
-func KeepInRollback(v state.View, previous *swarm.ServiceSpec) []Loss {
-	before := Of(v)
+func KeepInRollback(before Swarm, previous *swarm.ServiceSpec) []Loss {
 	after := before.With(previous)
 	losses := Losses(before, after, Rollback)
 	if losses == nil {

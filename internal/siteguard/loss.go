@@ -148,8 +148,16 @@ func (l Loss) Source() *state.ServiceSite { return l.guards[0].source(l.Was.Guar
 
 // Err returns the refusal of the change, which names the remedy.
 func (l Loss) Err() error {
+	// Unless one deploy changes both services, the new site is added while the old one still has the route.
+	isSeparate := l.Was.Service != l.Now.Service && (l.Was.Stack != l.Now.Stack || l.Was.Stack == "")
+
 	var err error
 	switch {
+	case l.Now.Route() != l.URL() && isSeparate:
+		next := siteAt(l)
+		next.Standby = true
+		err = fmt.Errorf("%s would lose %s, because the site %s would serve it: to accept that, first give service %s "+
+			"the site `%s`", l.URL(), l.Options(), l.Now.Route(), l.Now.Service, publicLine(next))
 	case l.Now.Route() != l.URL():
 		err = fmt.Errorf("%s would lose %s, because the site %s of service %s would serve it: keep a guarded site for "+
 			"it, or open it with the site `%s`", l.URL(), l.Options(), l.Now.Route(), l.Now.Service,

@@ -139,7 +139,8 @@ func (b *Backend) deployRefusals(
 		})
 	}
 
-	isListed := func(o siteguard.OpenSite) bool { return slices.Contains(listed, o.Service) }
+	// A request can list any name, and must not learn of another stack's sites by that.
+	isListed := func(o siteguard.OpenSite) bool { return o.Stack == stack && slices.Contains(listed, o.Service) }
 	return b.guardRefusals(now, target, change, isListed)
 }
 
@@ -213,7 +214,7 @@ func (b *Backend) checkStepGuards(before, after state.View, d *state.Deploy) err
 // keepGuards gives the previous spec of a service the guards that a rollback would take from any URL. It returns the
 // URLs with their guards, such as "auth at example.org".
 func (b *Backend) keepGuards(whole state.View, previous *swarm.ServiceSpec) (kept []string) {
-	for _, l := range siteguard.KeepInRollback(whole, previous) {
+	for _, l := range siteguard.KeepInRollback(siteguard.Of(whole), previous) {
 		isVisible := b.scope == nil || b.scope.HasStack(l.Now.Stack)
 		if isVisible && len(kept) < maxGuardRefusals {
 			kept = append(kept, l.Options()+" at "+l.URL())

@@ -85,6 +85,23 @@ func TestRemovalAboveAnotherStack(t *testing.T) {
 	})
 }
 
+// The site that the refusal names can be added while the other stack still has the route.
+func TestRemovalBelowAnotherStack(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.mustDeploy("web=app:1 site=a.test:80")
+		other, _ := parseServices("admin=app:1 site=a.test/admin:90,auth=users")
+		other.Services[0].Spec.Labels[state.LabelStack] = "t"
+		_, err := w.backend.CreateService(other.Services[0].Spec, "", false)
+		w.must(err)
+
+		const remedy = "a.test/admin:80,standby,public"
+		wantRefusal(t, "the removal", w.backend.RemoveService("admin"), "give service web the site `"+remedy+"`")
+
+		w.must(w.setSites("web", "a.test:80 "+remedy))
+		w.must(w.backend.RemoveService("admin"))
+	})
+}
+
 // The routes of a swarm of the last release stay open, until a deploy settles them.
 func TestOpenRoutesAfterUpgrade(t *testing.T) {
 	const root = "web=app:1 site=a.test:80,auth=users; "
@@ -122,6 +139,13 @@ func TestOpenRoutesAfterUpgrade(t *testing.T) {
 		w.must(err)
 		if got := answer.RefusedSites; len(got) != 1 || got[0].Service != "api" || got[0].Route != "a.internal" {
 			t.Errorf("a dry run refuses %+v, want the site a.internal of api", got)
+		}
+
+		deployer := w.backend.For(&state.Scope{Stacks: []string{"t"}})
+		answer, err = deployer.DryRun(ownapi.DryRunRequest{Stack: "t", Sites: map[string]string{"api": ""}})
+		w.must(err)
+		if got := answer.RefusedSites; len(got) > 0 {
+			t.Errorf("a dry run tells the deployer of another stack about %+v", got)
 		}
 
 		w.mustDeploy(root + "api=app:crash site=a.test/api:80,public site=a.internal:80,public")

@@ -1,0 +1,35 @@
+package sched
+
+import (
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/siteguard"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// keepGuards gives the previous spec of a service the guards that a rollback to it would take from any URL.
+//
+// The result may rely on the guards of other services. So it also drafts the swarm's object, as package control does
+// for a change of sites: of two such changes, the later one is refused, and decided again.
+func (u *updater) keepGuards(present *state.Service, previous *swarm.ServiceSpec) {
+	if previous.Labels[state.LabelWeb] == present.Spec.Labels[state.LabelWeb] {
+		return
+	}
+
+	sites := u.b.sites()
+	siteguard.KeepInRollback(sites, previous)
+	if sites.Inherits && sites.HasGuards() {
+		u.draft.put(u.b.cluster.Clone())
+	}
+}
+
+// sites returns the sites of all services. Unlike the view, they include the rollbacks of the present pass.
+func (b *board) sites() siteguard.Swarm {
+	var specs []*swarm.ServiceSpec
+	for _, s := range b.services {
+		if !s.removed() {
+			specs = append(specs, &s.service.Spec)
+		}
+	}
+	return siteguard.Of(b.view).With(specs...)
+}
