@@ -81,7 +81,7 @@ func TestPreviewOutlivesItsNode(t *testing.T) {
 	run("admin access update ci --remove-volumes --expiry 2160h --constraint-rm node.hostname==node3 " +
 		"--constraint-add node.role==worker")
 	await(volumes, "node3 node3 node3 node3")
-	await("admin volume ls --format '{{.Copies}}' | grep -c 'node2 (.* old)'", "1")
+	await("admin volume ls --format '{{.Copies}}' | grep -c 'node2 (.* old)'", "2")
 	run("echo n | ci stack rm --volumes preview-1; ci stack ls", "with its copies on node2", "\npreview-1 ")
 
 	l.DetectFailures(t)

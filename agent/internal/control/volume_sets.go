@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -284,12 +285,16 @@ func copyNotes(v state.View, s *state.Service) (notes []string) {
 		return notes
 	}
 	c := s.Spec.TaskTemplate.ContainerSpec
+	copiesUnnamed := state.KeepsUnnamed(s.Spec.Labels) && feature.UnnamedCopies.At(v.Level())
 	for _, m := range c.Mounts {
 		what := ""
 		switch {
 		case m.Type == mount.TypeBind:
 			what = "the bind mount"
 		case m.Type == mount.TypeVolume && m.Source == "":
+			if copiesUnnamed {
+				continue
+			}
 			what = "the volume without a name"
 		case m.Type == mount.TypeCluster,
 			m.Type == mount.TypeVolume && !slices.Contains(state.LocalVolumes(c), m.Source):
