@@ -81,10 +81,6 @@ func (m *loop) setAside(unit batch) {
 			o = &state.Service{ID: part.ServiceID}
 		case *state.Revision:
 			o = &state.Service{ID: part.ServiceID}
-		case *state.Cluster:
-			if len(unit.entries) > 1 {
-				continue // it only accompanies a rollback (keepGuards)
-			}
 		}
 		key, stored := objectKey{o.Kind(), o.Key()}, b.get(o)
 		if stored == nil || seen[key] {
