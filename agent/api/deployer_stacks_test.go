@@ -64,6 +64,12 @@ func (s stacksStats) Stats() ownapi.Stats {
 	out := ownapi.Stats{MetricsAddr: hidden, LoneImages: []ownapi.LoneImage{{Image: hidden}},
 		Nodes: []ownapi.NodeStats{{ID: testNode, EngineError: hidden, Disks: []ownapi.Disk{{Path: hidden}}}}}
 	for _, service := range s.store.View().Services() {
+		port := ownapi.MachinePort{Service: service.ID, Protocol: hidden}
+		if service.Spec.Labels[state.LabelStack] == "shop" {
+			port.Protocol, port.Port = "tcp", 5432
+		}
+		out.Nodes[0].MachinePorts = append(out.Nodes[0].MachinePorts, port, ownapi.MachinePort{Protocol: hidden})
+
 		for _, site := range service.Sites() {
 			out.Sites = append(out.Sites, ownapi.SiteStats{Route: site.Route(), ServiceID: service.ID})
 			out.TroubledSites = append(out.TroubledSites, ownapi.Site{Route: site.Route(), ServiceID: service.ID})

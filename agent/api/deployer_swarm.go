@@ -164,6 +164,7 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 		out.Nodes = append(out.Nodes, ownapi.NodeStats{
 			ID: n.ID, Reporting: n.Reporting, CPU: n.CPU, Cores: n.Cores, Memory: n.Memory, MemoryTotal: n.MemoryTotal,
 			DiskFree: n.DiskFree, Ways: n.Ways,
+			MachinePorts: keep(n.MachinePorts, func(x ownapi.MachinePort) bool { return isOwn(x.Service) }),
 		})
 	}
 	s.addServiceFacts(&out, v)

@@ -53,6 +53,7 @@ var deployerTable = []deployerRow{
 	{"GET /meshswarm/sites", "", 200, "shop.test"},
 	{"GET /meshswarm/sites/authority", "", 200, "PEM"},
 	{"GET /meshswarm/stats", "", 200, `"Route":"shop.test"`},
+	{"GET /meshswarm/stats", "", 200, `"Protocol":"tcp","Port":5432`},
 
 	{"GET /services/<service>", "", 200, "shop_web"},
 	{"GET /meshswarm/stats/services/<service>", "", 200, `"ID":"shop-task"`},

@@ -260,6 +260,9 @@ func (f *forwarder) index(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	if c, manager := f.node.Cluster(); manager { // also for a client of the leader itself
 		w.Header().Set(ownapi.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
 		w.Header().Set(ownapi.LevelHeader, strconv.Itoa(c.Store().View().Level()))
+		if control.HasOpenMachines(c.Store().View()) {
+			w.Header().Set(ownapi.OpenMachinesHeader, "true")
+		}
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil

@@ -38,8 +38,9 @@ func TestUpgradeKeepsTraffic(t *testing.T) {
 
 	out, err := s.tryDeploy()
 	t.Log(out)
-	if err == nil || !containsAll(out, openRoutes) {
-		t.Errorf("deploy of the unchanged project: %v, want a refusal that names %q", err, openRoutes)
+	want := append([]string{"shop_reports uses port 5432/tcp", "shop_prometheus uses port 9100/tcp"}, openRoutes...)
+	if err == nil || !containsAll(out, want) {
+		t.Errorf("deploy of the unchanged project: %v, want a refusal that names %q", err, want)
 	}
 
 	stop()

@@ -40,11 +40,14 @@ type Filter struct {
 	machine        atomic.Pointer[machineRule]
 	isBuild        bool
 	refusedToBuild atomic.Pointer[Refusal]
+	// task is the task's ID. hasLogged is set once a standalone container's refusal is in the log.
+	task      string
+	hasLogged atomic.Bool
 }
 
 // Open returns a task's filter, which needs no closing.
 func (w *Firewall) Open(t Task) *Filter {
-	f := &Filter{firewall: w, service: t.ServiceID, hosts: parseHosts(t.Hosts), isBuild: t.IsBuild}
+	f := &Filter{firewall: w, service: t.ServiceID, hosts: parseHosts(t.Hosts), isBuild: t.IsBuild, task: t.ID}
 	f.SetMachine(t.Machine)
 	for _, domain := range t.Search {
 		f.search = append(f.search, "."+canonical(domain))

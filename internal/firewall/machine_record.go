@@ -25,6 +25,12 @@ func (f *Filter) RecordMachine(protocol string, d Destination, verdict MachineVe
 		return
 	}
 	f.firewall.refusals.add(f.service, r)
+
+	isStandalone := f.service == ""
+	if isStandalone && verdict == MachineRefused && !f.hasLogged.Swap(true) {
+		f.firewall.log.Warn("a standalone container was refused a port of its own machine: if it needs that, create it "+
+			"with --add-host "+egresslist.MachineHost, "task", f.task, "port", r.Port, "protocol", protocol)
+	}
 }
 
 // BuildRefusal returns the last port of the machine that a build was refused, with the remedy, and forgets it. It

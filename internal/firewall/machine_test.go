@@ -151,3 +151,18 @@ func TestPortScanHidesNoService(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestStandaloneRefusalIsLoggedOnce(t *testing.T) {
+	var log strings.Builder
+	w := testFirewall()
+	w.log = slog.New(slog.NewTextHandler(&log, nil))
+
+	for _, f := range []*Filter{w.Open(Task{}), w.Open(Task{ServiceID: "web"})} {
+		f.RecordMachine("tcp", to("172.17.0.1:22"), MachineStillOpen)
+		f.RecordMachine("tcp", to("172.17.0.1:5432"), MachineRefused)
+		f.RecordMachine("tcp", to("172.17.0.1:5432"), MachineRefused)
+	}
+	if strings.Count(log.String(), "--add-host") != 1 || !strings.Contains(log.String(), "port=5432") {
+		t.Errorf("want one line with the port and the flag, got:\n%s", &log)
+	}
+}

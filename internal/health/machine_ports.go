@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // machineUse has the ports of their machines that the tasks of one service were refused, or still use.
@@ -76,10 +75,8 @@ func (u *machineUse) problem(spec *swarm.ServiceSpec) Problem {
 	}
 	what := ownapi.MachinePortsText(u.ports) + " of its own machine on " + where
 
-	remedy := "add `" + egresslist.MachineLine + "` to the service"
-	if spec.Labels[state.LabelStack] == "" {
-		remedy = fmt.Sprintf("run `meshswarm service update --host-add %s %s`", egresslist.MachineHost, spec.Name)
-	}
+	const isDeployer = false // a deploy tells a deployer that the line needs an admin
+	remedy := ownapi.MachineRemedy(spec, isDeployer)
 
 	p := Problem{
 		Severity: Error, Kind: KindService, ID: u.service, Name: spec.Name, Topic: "machine refuses",

@@ -20,6 +20,8 @@ type DryRunRequest struct {
 	// a rollback. The managers check with them that no URL loses a guard.
 	Sites    map[string]string `json:"Sites,omitzero"`
 	Restores bool              `json:"Restores,omitempty"`
+	// Listed names the services of the deploy, also the unchanged ones, if the client asks for LostPorts.
+	Listed []string `json:"Listed,omitempty"`
 }
 
 // Change is one request to the API.
@@ -39,6 +41,8 @@ type DryRunResponse struct {
 	Refused []Refusal `json:"Refused"`
 	// RefusedSites are about the Sites of the request. They have a Service instead of a Change.
 	RefusedSites []Refusal `json:"RefusedSites,omitempty"`
+	// LostPorts are about the services in Listed. A deploy with any needs DeployRequest.ClosesPorts.
+	LostPorts []LostPorts `json:"LostPorts,omitempty"`
 }
 
 // Refusal is a change that would be rejected. The changes after it are checked as if it had not been requested.

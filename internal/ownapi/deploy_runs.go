@@ -43,6 +43,8 @@ type DeployRequest struct {
 	Record *state.StackRecord `json:"Record,omitempty"`
 	// Partial is set if the user has named the services. The others of a stopped stack then stay stopped.
 	Partial bool `json:"Partial,omitempty"`
+	// ClosesPorts is set if the user accepts LostPorts.
+	ClosesPorts bool `json:"ClosesPorts,omitempty"`
 }
 
 // Deploy returns the request as a deploy in the queue of a stack.

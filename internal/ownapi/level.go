@@ -15,6 +15,9 @@ import (
 // LevelHeader has the swarm's level (state.View.Level) in the response for PathIndex.
 const LevelHeader = "X-Meshswarm-Level"
 
+// OpenMachinesHeader is in that response if a deploy would close the machines of some service from before level 7.
+const OpenMachinesHeader = "X-Meshswarm-Open-Machines"
+
 // levelTimeout limits the wait for a leader when its level would only explain another error.
 const levelTimeout = 2 * time.Second
 
@@ -31,27 +34,33 @@ var errNoNode = errors.New("this is not a meshswarm node: name one with --host, 
 // A command calls it before a request that an old swarm would accept and get wrong. A request for a route that such a
 // swarm lacks needs no check, because it fails with ErrOldSwarm, too.
 func (c Client) Level(ctx context.Context) (int, error) {
+	level, _, err := c.LevelAndMachines(ctx)
+	return level, err
+}
+
+// LevelAndMachines is Level, and also reports whether the response has OpenMachinesHeader.
+func (c Client) LevelAndMachines(ctx context.Context) (_ int, hasOpenMachines bool, _ error) {
 	response, err := c.do(ctx, http.MethodGet, PathIndex, nil)
 	if IsUnknownRoute(err) {
-		return 0, errNoNode
+		return 0, false, errNoNode
 	}
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	response.Body.Close()
 
 	text := response.Header.Get(LevelHeader)
 	if text == "" {
-		return 0, ErrOldSwarm
+		return 0, false, ErrOldSwarm
 	}
 	level, err := strconv.Atoi(text)
 	if err != nil {
-		return 0, fmt.Errorf("read the swarm's level: %w", err)
+		return 0, false, fmt.Errorf("read the swarm's level: %w", err)
 	}
 	if level < state.Oldest {
-		return 0, ErrOldSwarm
+		return 0, false, ErrOldSwarm
 	}
-	return level, nil
+	return level, response.Header.Get(OpenMachinesHeader) != "", nil
 }
 
 // IsUnknownRoute reports whether a node has answered that it lacks a route. A missing object has the same status, so

@@ -5,6 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/egresslist"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // maxPortsInText limits the ports that a message names.
@@ -42,4 +47,31 @@ func MachinePortsText(ports []MachinePort) string {
 		return "ports " + strings.Join(texts[:maxPortsInText], ", ") + " and others"
 	}
 	return "ports " + strings.Join(texts, ", ")
+}
+
+// LostPorts are the ports of its own machine that a service from before level 7 uses, and that a change would close.
+type LostPorts struct {
+	Service string        `json:"Service"`
+	Ports   []MachinePort `json:"Ports"`
+	// Remedy says how the caller keeps them open.
+	Remedy string `json:"Remedy"`
+}
+
+// Refusal returns the text with which a deploy is refused.
+func (l LostPorts) Refusal() string {
+	return fmt.Sprintf("service %s uses %s of its own machine, which this deploy would close: %s, or deploy the whole "+
+		"stack with --adopt-defaults to close that", l.Service, MachinePortsText(l.Ports), l.Remedy)
+}
+
+// MachineRemedy says how a user opens its machine to a service. A stack's next deploy would undo an update by hand.
+func MachineRemedy(spec *swarm.ServiceSpec, isDeployer bool) string {
+	if spec.Labels[state.LabelStack] == "" {
+		return fmt.Sprintf("run `meshswarm service update --host-add %s %s`", egresslist.MachineHost, spec.Name)
+	}
+
+	remedy := "add `" + egresslist.MachineLine + "` to the service"
+	if isDeployer {
+		remedy += " and let an admin deploy it once"
+	}
+	return remedy
 }

@@ -51,6 +51,8 @@ type Backend struct {
 	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
 	restoring bool
+	// sparesPorts is set in the copy that updates a service which uses a port of its machine (machine_ports_lost.go).
+	sparesPorts bool
 	// guardChange is the kind of change that the copy makes. isPartOfDeploy is set if its changes are not checked one
 	// by one for lost guards, because their deploy is checked as a whole (site_guards.go).
 	guardChange    siteguard.Change

@@ -235,7 +235,7 @@ func (d *deployRunner) commit(ctx context.Context, c Cluster, ops []state.Op, en
 			d.noteRefusals(ctx, v, entry)
 		}
 		if entry.Outcome == state.DeploySucceeded {
-			d.closeMachines(ctx, v, entry)
+			d.closeMachines(v, entry)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)

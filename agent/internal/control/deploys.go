@@ -80,6 +80,9 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 	if err := cmp.Or(checkRequest(stack, req), checkRecord(req.Record)); err != nil {
 		return p, err
 	}
+	if err := b.checkLostPorts(req); err != nil {
+		return p, err
+	}
 	req.Origin = state.Clip(req.Origin, 64)
 	withdraw := func() {}
 	dropEntryReasons(req.Services)
@@ -117,7 +120,7 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 			case last.Unfinished() && last.Outcome == "" && repeats(last, d):
 				p = deploy.Progress(last, nil, 0)
 				return amendRecord(history, req.Record), nil
-			case isNeedless(last, planned, sw):
+			case isNeedless(last, planned, sw) && !mustClose(v, req):
 				planned.Outcome = state.DeploySucceeded
 				planned.Applied = sw.Now
 				planned.Run.Phase = state.PhaseEnded

@@ -23,6 +23,7 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 		return answer, err
 	}
 	trial, branch := *b, cluster.Store().Branch()
+	before := b.visible(branch.View())
 	trial.Node = trialNode{b.Node, &trialCluster{cluster, branch}}
 	if req.Stack != "" {
 		trial.isPartOfDeploy = true
@@ -35,6 +36,9 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 		if err := trial.dryRun(c); err != nil {
 			answer.Refused = append(answer.Refused, ownapi.NewRefusal(i, err))
 		}
+	}
+	if len(answer.Refused) == 0 { // otherwise the copy lacks some new specs
+		answer.LostPorts = b.dryRunPorts(before, b.visible(branch.View()), req.Listed)
 	}
 	return answer, nil
 }

@@ -44,6 +44,33 @@ func (r request) serviceEgress() (any, error) {
 // egressOf asks the nodes about a service.
 func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) ownapi.Egress {
 	e := ownapi.Egress{List: s.Spec.Labels[egresslist.Label], PublicOnly: s.Confinement.PublicOnly}
+	all, unanswered := b.askNodes(ctx, v, s)
+
+	var unlisted []ownapi.RefusedDestination
+	e.Machine, unlisted = machinePorts(all)
+	if e.List == "" && !e.PublicOnly {
+		return e
+	}
+
+	e.Unanswered = unanswered
+	e.Refused = mergeRefusals(unlisted)
+	list := egresslist.In(s.Spec.Labels)
+	for i, r := range e.Refused {
+		entry, ok := entryFor(r)
+		if e.PublicOnly {
+			ok = ok && !r.Private && helpsWhenConfined(list, entry)
+		}
+		if ok {
+			e.Refused[i].Entry = entry.String()
+		}
+	}
+	return e
+}
+
+// askNodes returns the nodes' records of a service, and the names of the nodes that have not answered.
+func (b *Backend) askNodes(
+	ctx context.Context, v state.View, s *state.Service,
+) (all []ownapi.RefusedDestination, unanswered []string) {
 	ctx, cancel := context.WithTimeout(ctx, refusalsWait)
 	defer cancel()
 	nodes := nodesToAsk(v, s)
@@ -62,29 +89,12 @@ func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) 
 	}
 	_ = asking.Wait() // they return no errors
 
-	var unlisted []ownapi.RefusedDestination
-	e.Machine, unlisted = machinePorts(slices.Concat(answers...))
-	if e.List == "" && !e.PublicOnly {
-		return e
-	}
-
 	for i, n := range nodes {
 		if !answered[i] {
-			e.Unanswered = append(e.Unanswered, n.Name())
+			unanswered = append(unanswered, n.Name())
 		}
 	}
-	e.Refused = mergeRefusals(unlisted)
-	list := egresslist.In(s.Spec.Labels)
-	for i, r := range e.Refused {
-		entry, ok := entryFor(r)
-		if e.PublicOnly {
-			ok = ok && !r.Private && helpsWhenConfined(list, entry)
-		}
-		if ok {
-			e.Refused[i].Entry = entry.String()
-		}
-	}
-	return e
+	return slices.Concat(answers...), unanswered
 }
 
 // nodesToAsk returns the nodes with a task of a service, and then some others that are up.
@@ -160,7 +170,7 @@ func (b *Backend) noteRefusals(ctx context.Context, v state.View, d *state.Deplo
 
 	egress := b.egressOf(ctx, v, s)
 	refused := slices.DeleteFunc(egress.Machine, func(p ownapi.MachinePort) bool { return p.StillOpen })
-	noteMachinePorts(d, s, "was refused", refused)
+	noteMachinePorts(d, s, refused)
 
 	var texts []string
 	for _, r := range egress.Refused {

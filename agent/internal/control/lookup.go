@@ -14,6 +14,23 @@ import (
 
 // Objects are found as in Docker: by full ID, then by name, then by a prefix of the ID.
 
+// isComposeName reports whether a word is the name of a stack, or of a service within its stack. Such a word is never
+// the prefix of a service's or task's ID, or `db` could reach whatever has an ID that happens to begin with it.
+func isComposeName(v state.View, term string) bool {
+	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
+		stack := s.Spec.Labels[state.LabelStack]
+		return stack != "" && visibleService(s) && (stack == term || s.Spec.Name == stack+"_"+term)
+	})
+}
+
+// unlessComposeName returns the objects that were found by the prefix of their IDs, if term is meant as one.
+func unlessComposeName[T state.Object](v state.View, term string, found []T) []T {
+	if len(found) > 0 && isComposeName(v, term) {
+		return nil
+	}
+	return found
+}
+
 // unique returns the only match, or the error if there is none or more than one.
 func unique[T state.Object](kind, term string, found []T) (T, error) {
 	var none T
@@ -65,7 +82,7 @@ func FindService(v state.View, term string) (*state.Service, error) {
 	if s := v.ServiceByName(term); s != nil && s.Spec.Name == term {
 		return s, nil
 	}
-	return unique("service", term, byPrefix(v, state.KindService, term, visibleService))
+	return unique("service", term, unlessComposeName(v, term, byPrefix(v, state.KindService, term, visibleService)))
 }
 
 // FindNode finds a node; its name is its host name.
@@ -111,7 +128,7 @@ func FindTask(v state.View, term string) (*state.Task, error) {
 			return t, nil
 		}
 	}
-	return unique("task", term, byPrefix(v, state.KindTask, term, all[*state.Task]))
+	return unique("task", term, unlessComposeName(v, term, byPrefix(v, state.KindTask, term, all[*state.Task])))
 }
 
 func findNetwork(v state.View, term string) (*state.Network, error) {

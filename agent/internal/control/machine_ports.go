@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -16,7 +15,7 @@ import (
 
 // This file records a service's state.MachineRule, which the nodes enforce. A new service is closed. An older one is
 // closed for the new tasks of its next update, so that a deploy that needs a port fails and is undone, and for all its
-// tasks when a deploy has succeeded.
+// tasks when a deploy has succeeded. machine_ports_lost.go protects the ports that it is known to use.
 
 // machineEntries returns what may open a machine to the tasks of a spec.
 func machineEntries(spec *swarm.ServiceSpec) []string {
@@ -60,7 +59,7 @@ func (b *Backend) nextMachineRule(v state.View, s, old *state.Service, rollback 
 	case !feature.ClosedMachines.At(v.Level()), s.SpecVersion == old.SpecVersion:
 	case goesBack:
 		rule = rule.RolledBack(old.SpecVersion)
-	case rule.ClosedFrom == 0 && !onlyRestarts(s, old):
+	case rule.ClosedFrom == 0 && !onlyRestarts(s, old) && !b.leavesOpen(s, old):
 		rule.ClosedFrom = s.SpecVersion
 	}
 	if rule.ClosedFrom == 0 {
@@ -92,12 +91,10 @@ func onlyRestarts(s, old *state.Service) bool {
 
 // closeMachines gives the services of a deploy that has succeeded their final rules, also those that it has not
 // changed. Each has its own transaction, because all of them may not fit into a batch.
-func (d *deployRunner) closeMachines(ctx context.Context, v state.View, done *state.Deploy) {
+func (d *deployRunner) closeMachines(v state.View, done *state.Deploy) {
 	if !feature.ClosedMachines.At(v.Level()) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
-	defer cancel()
 
 	for i := range done.Services {
 		spec := &done.Services[i].Spec
@@ -106,9 +103,6 @@ func (d *deployRunner) closeMachines(ctx context.Context, v state.View, done *st
 			continue
 		}
 
-		if s.Machine.ClosedFrom == 0 {
-			noteMachinePorts(done, s, "has used", d.egressOf(ctx, v, s).Machine)
-		}
 		err := d.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 			return closeMachine(v.Service(s.ID), spec, done), nil
 		})
@@ -123,6 +117,9 @@ func (d *deployRunner) closeMachines(ctx context.Context, v state.View, done *st
 func closeMachine(old *state.Service, spec *swarm.ServiceSpec, done *state.Deploy) []state.Op {
 	hasStayed := slices.ContainsFunc(done.Run.Stayed, func(s state.StayedService) bool { return s.Name == spec.Name })
 	if old == nil || !visibleService(old) || hasStayed {
+		return nil
+	}
+	if old.Machine.ClosedFrom == 0 && done.Restores != 0 {
 		return nil
 	}
 
@@ -156,16 +153,13 @@ func machinePorts(all []ownapi.RefusedDestination) (ports []ownapi.MachinePort, 
 	return ports, others
 }
 
-// noteMachinePorts tells the user of a deploy which closed ports a service has asked for. verb says how that went.
-func noteMachinePorts(d *state.Deploy, s *state.Service, verb string, ports []ownapi.MachinePort) {
+// noteMachinePorts tells the user of a failed deploy which ports a service was refused.
+func noteMachinePorts(d *state.Deploy, s *state.Service, ports []ownapi.MachinePort) {
 	if len(ports) == 0 {
 		return
 	}
 
-	text := fmt.Sprintf("note: service %s %s %s of its own machine, whose ports are closed to it: if it needs that, "+
-		"add `%s` to the service", s.Spec.Name, verb, ownapi.MachinePortsText(ports), egresslist.MachineLine)
-	if d.Run.Scope != nil {
-		text += ", and let an admin deploy it once"
-	}
+	text := fmt.Sprintf("note: service %s was refused %s of its own machine: if it needs that, %s", s.Spec.Name,
+		ownapi.MachinePortsText(ports), ownapi.MachineRemedy(&s.Spec, d.Run.Scope != nil))
 	deploy.Say(d, state.DeployMessage{Note: true, Text: text})
 }

@@ -66,17 +66,14 @@ func (w *world) wantMachine(when string, want bool, approved ...string) {
 
 func TestUnchangedDeployClosesTheMachine(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
-		w := newUpgradedWorld(t, true)
+		w := newUpgradedWorld(t, false)
 		w.must(w.byHand("web", func(s *swarm.ServiceSpec) { s.Labels["team"] = "a" }))
 		w.wantMachine("after a new label", machineOpen)
 
-		messages := w.deployAndSettle("web=app:1")
+		w.deployAndSettle("web=app:1")
 		w.wantMachine("after a deploy", machineClosed)
 		if v := w.store.View(); len(v.Tasks()) != 1 {
 			t.Errorf("got %d tasks, want only the first", len(v.Tasks()))
-		}
-		if !strings.Contains(messages, "has used port 5432/tcp of its own machine") {
-			t.Errorf("the deploy does not name the port:\n%s", messages)
 		}
 	})
 }
@@ -103,7 +100,7 @@ func TestFailedDeployOpensTheMachineAgain(t *testing.T) {
 
 func TestOldTasksKeepTheirMachine(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
-		w := newUpgradedWorld(t, true)
+		w := newUpgradedWorld(t, false)
 		first := w.store.View().Tasks()[0]
 		rule := func() state.MachineRule { return w.store.View().ServiceByName("web").Machine }
 

@@ -120,8 +120,10 @@ func formDenials(stack string, images []namedImage) (denials []ownapi.Denial) {
 		case stackimage.IsReserved(i.image), endsLikeNodes(named):
 			denials = append(denials, i.deny("does not belong to stack %s", stack))
 		case !hasDigest(i.image):
-			denials = append(denials, i.deny("has no digest, so it could be another stack's: let the command resolve "+
-				"it in a registry, build it, or have an admin run `meshswarm image share %.300s`", i.image))
+			denials = append(denials, i.deny("has no digest, so it could be another stack's: leave out "+
+				"`--resolve-image never` or `--no-resolve-image`, so that the command finds it in a registry or among "+
+				"the shared images; if it is in neither, build it, or have an admin run `meshswarm image share %.300s`",
+				i.image))
 		}
 	}
 	return denials

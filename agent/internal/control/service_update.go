@@ -58,6 +58,11 @@ func (b *Backend) UpdateService(
 		out.Warnings = append(out.Warnings, warnings(pinWarning)...)
 	}
 	out.Warnings = append(out.Warnings, validate.Warnings(&spec)...)
+	if !rollback {
+		if b, err = b.sparingPorts(id, spec); err != nil {
+			return nil, err
+		}
+	}
 	var changeWarnings []string
 	err = change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
 		if old.Version.Index != version {

@@ -63,6 +63,13 @@ func explainCommand(p *command.Program) *cli.Command {
 				wanted := slices.Concat(devices.In(s.Spec.Labels), devices.Of(&s.Spec.TaskTemplate))
 				explainDevices(c.Context, e.Nodes, wanted, ownapi.New(node).CheckNode)
 			}
+			if e.Egress != nil && len(e.Egress.Machine) > 0 {
+				s, err := findService(c.Context, node, c.Args().First())
+				if err != nil {
+					return err
+				}
+				e.machineRemedy = machineRemedy(c.Context, node, &s.Spec)
+			}
 			return e.print(p)
 		}),
 	}
@@ -72,6 +79,8 @@ func explainCommand(p *command.Program) *cli.Command {
 type explanation struct {
 	sched.Explanation
 	Egress *ownapi.Egress
+	// machineRemedy is set if Egress has ports of the machine.
+	machineRemedy string
 }
 
 // readExplanation also returns the explanation as JSON, with the fields that this version does not know. A deployer
@@ -102,13 +111,13 @@ func readExplanation(ctx context.Context, manager ownapi.Client, service string)
 
 func (e *explanation) print(p *command.Program) error {
 	if e.Service == "" && e.Egress != nil {
-		return printEgress(p, e.Egress)
+		return printEgress(p, e.Egress, e.machineRemedy)
 	}
 	if err := printExplanation(p, &e.Explanation); err != nil || e.Egress == nil {
 		return err
 	}
 	fmt.Fprintln(p.Out)
-	return printEgress(p, e.Egress)
+	return printEgress(p, e.Egress, e.machineRemedy)
 }
 
 // maxExplained is the maximum number of rows in a table for users.

@@ -30,7 +30,7 @@ func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ow
 }
 
 // printMachinePorts prints the ports of their own machines for which a service's tasks lack an entry.
-func printMachinePorts(p *command.Program, ports []ownapi.MachinePort) {
+func printMachinePorts(p *command.Program, ports []ownapi.MachinePort, remedy string) {
 	var refused, open []ownapi.MachinePort
 	for _, port := range ports {
 		if port.StillOpen {
@@ -47,14 +47,14 @@ func printMachinePorts(p *command.Program, ports []ownapi.MachinePort) {
 		fmt.Fprintf(p.Out, "The service uses %s of its own machine, which its next deploy closes.\n",
 			ownapi.MachinePortsText(open))
 	}
-	fmt.Fprintf(p.Out, "If it needs that, let an admin add this line, or use --host-add %s:\n    %s\n",
-		egresslist.MachineHost, egresslist.MachineLine)
+	fmt.Fprintf(p.Out, "If it needs that, %s.\n", remedy)
 }
 
 // printEgress prints a service's list and its refusals, and then the entries that would allow them, as lines of YAML.
-func printEgress(p *command.Program, e *ownapi.Egress) error {
+// remedy is for the ports of its machine.
+func printEgress(p *command.Program, e *ownapi.Egress, remedy string) error {
 	if len(e.Machine) > 0 {
-		printMachinePorts(p, e.Machine)
+		printMachinePorts(p, e.Machine, remedy)
 		if e.List == "" && !e.PublicOnly {
 			return nil
 		}
@@ -74,7 +74,11 @@ func printEgress(p *command.Program, e *ownapi.Egress) error {
 			strings.Join(e.Unanswered, ", ")})
 	}
 	if len(e.Refused) == 0 {
-		fmt.Fprintln(p.Out, "No destination was refused.")
+		which := "No destination"
+		if slices.ContainsFunc(e.Machine, func(port ownapi.MachinePort) bool { return !port.StillOpen }) {
+			which = "No other destination"
+		}
+		fmt.Fprintln(p.Out, which, "was refused.")
 		return nil
 	}
 	rows := [][]string{{"DESTINATION", "PROTOCOL", "COUNT", "LAST"}}

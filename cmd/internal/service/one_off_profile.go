@@ -31,17 +31,26 @@ type Temporary struct {
 	Remove func(context.Context)
 }
 
-// findRunnable returns the service for `run`. Remove is nil if it is a deployed one.
+// findRunnable returns the service for `run`. Remove is nil if it is a deployed one. A name in the project wins over
+// the beginning of an ID.
 func findRunnable(ctx context.Context, node *client.Client, profiles Profiles, name string,
 	noDeps bool) (*Temporary, error) {
-	s, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
-	if !errdefs.IsNotFound(err) {
-		return &Temporary{Service: s}, err
+	s, _, lookUpErr := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
+	isMissing := errdefs.IsNotFound(lookUpErr)
+	beginsOneID := lookUpErr == nil && s.ID != name && s.Spec.Name != name
+	beginsManyIDs := errdefs.IsInvalidArgument(lookUpErr)
+	if !isMissing && !beginsOneID && !beginsManyIDs {
+		return &Temporary{Service: s}, lookUpErr
 	}
+
 	made, err := profiles.Create(ctx, node, name, noDeps)
 	if made != nil || (err != nil && !errors.Is(err, ErrNoProject)) {
 		return made, err
 	}
+	if !isMissing {
+		return &Temporary{Service: s}, lookUpErr
+	}
+
 	missing := fmt.Errorf("no such service: %s; to run an image, use `meshswarm service create IMAGE`", name)
 	if meant, _ := servicesMeant(ctx, node, name); len(meant) == 0 && err != nil {
 		return nil, fmt.Errorf("%w\nnote: %w", missing, err)

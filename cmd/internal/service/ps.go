@@ -95,7 +95,10 @@ func findServices(
 		return nil, nil, err
 	}
 	for _, name := range names {
-		id, err := matchService(name, withID, withName)
+		id, err := matchService(name, withID, withName, func() bool {
+			meant, _ := servicesMeant(ctx, node, name)
+			return len(meant) > 0
+		})
 		if _, none := errors.AsType[*noSuchServiceError](err); none {
 			if loose {
 				if meant := takeServices(ctx, p, node, name); meant != nil {
@@ -114,7 +117,8 @@ func findServices(
 	return ids, missing, nil
 }
 
-func matchService(name string, withID, withName []swarm.Service) (string, error) {
+// matchService returns the ID of a service. A name as in Compose (servicesMeant) is not the beginning of an ID.
+func matchService(name string, withID, withName []swarm.Service, isComposeName func() bool) (string, error) {
 	for _, s := range withID {
 		if s.ID == name {
 			return s.ID, nil
@@ -131,10 +135,10 @@ func matchService(name string, withID, withName []swarm.Service) (string, error)
 			found = append(found, s.ID)
 		}
 	}
-	switch len(found) {
-	case 0:
+	switch {
+	case len(found) == 0 || isComposeName():
 		return "", &noSuchServiceError{"no such service: " + name}
-	case 1:
+	case len(found) == 1:
 		return found[0], nil
 	}
 	return "", fmt.Errorf("%d services have IDs that start with %s: use a longer prefix", len(found), name)

@@ -45,7 +45,9 @@ func runCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			f := &runFollower{p: p, node: node, service: service, iteration: run.Iteration, shown: map[string]bool{}}
+			began := time.Now()
 			err = f.follow(c.Context)
+			noteRefusals(c.Context, p, node, service, began, err)
 			if c.Context.Err() != nil {
 				return fmt.Errorf("the run continues: see `meshswarm service logs --follow %s`", service.Spec.Name)
 			}

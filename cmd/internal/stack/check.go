@@ -23,6 +23,7 @@ const maxCheck = 4 << 20
 func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	var steps []planStep
 	request := ownapi.DryRunRequest{Stack: plan.stack.Name, Sites: plan.listedSites(), Restores: plan.restores != nil}
+	request.Listed = plan.mayLosePorts()
 	for _, s := range plan.steps {
 		if s.change == nil {
 			continue
@@ -35,7 +36,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		steps = append(steps, s)
 		request.Changes = append(request.Changes, change)
 	}
-	if len(steps) == 0 && request.Sites == nil {
+	if len(steps) == 0 && request.Sites == nil && request.Listed == nil {
 		return nil
 	}
 	body, err := json.Marshal(request)
@@ -50,6 +51,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	plan.lostPorts = answer.LostPorts
 	return plan.refusalErrors(steps, answer)
 }
 
@@ -77,7 +79,7 @@ func (plan *stackPlan) refusalErrors(steps []planStep, answer ownapi.DryRunRespo
 		text := strings.TrimPrefix(r.Message, step.kind+" "+step.name+": ")
 		errs = append(errs, errors.New(place+step.object()+": "+text))
 	}
-	errs = slices.Concat(errs, plan.guardErrors(answer.RefusedSites), plan.renameHints(refused))
+	errs = slices.Concat(errs, plan.guardErrors(answer.RefusedSites), plan.portErrors(), plan.renameHints(refused))
 	if len(errs) > 0 {
 		errs = append(errs, errors.New("nothing was changed"))
 	}

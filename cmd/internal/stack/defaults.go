@@ -42,7 +42,8 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 	if o.found != nil {
 		return nil
 	}
-	if err := checkLevel(ctx, node); err != nil {
+	var err error
+	if _, o.hasOpenMachines, err = ownapi.New(node).LevelAndMachines(ctx); err != nil {
 		return err
 	}
 

@@ -63,7 +63,7 @@ func (plan *stackPlan) gainsDefault(d *defaults.Default, s *compose.Service) boo
 func (plan *stackPlan) explainDefaults() {
 	newer := plan.newerDefaults()
 	if plan.o.adopt {
-		for _, text := range describeDefaults(newer, plan.o.paths.Adopts) {
+		for _, text := range append(describeDefaults(newer, plan.o.paths.Adopts), plan.describeLostPorts()...) {
 			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", text)
 		}
 	}

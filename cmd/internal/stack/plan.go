@@ -76,6 +76,8 @@ type stackPlan struct {
 	current, ids map[string]string
 	// renewed has the logins that replace expired ones, by the name of their service.
 	renewed map[string]string
+	// lostPorts is from the managers' check.
+	lostPorts []ownapi.LostPorts
 	// knownStats is the result of stats, once that was called.
 	knownStats *ownapi.Stats
 }

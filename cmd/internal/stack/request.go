@@ -18,6 +18,7 @@ import (
 func (plan *stackPlan) request() ownapi.DeployRequest {
 	r := ownapi.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune, Record: plan.record()}
 	r.Partial = plan.o.chosen != nil
+	r.ClosesPorts = plan.o.adopt && plan.o.hasOpenMachines
 	for _, s := range plan.stack.Services {
 		listed := state.ListedService{Name: s.Spec.Name, Built: s.Build != nil}
 		for _, d := range s.After {

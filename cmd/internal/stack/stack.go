@@ -216,6 +216,8 @@ type Options struct {
 	lostVariables []string
 	// found has the stack's defaults and notes, once askDefaults has run.
 	found *defaults.Stack
+	// hasOpenMachines is set by askDefaults if the swarm has services that still reach all ports of their machines.
+	hasOpenMachines bool
 	// files has the positions of what has been loaded.
 	files *compose.Project
 	imageChoices

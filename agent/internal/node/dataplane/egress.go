@@ -97,7 +97,7 @@ func (e *egressLists) assign(a state.Assignments) {
 // open returns the filter for a task that is being attached. t may be older than the assignments.
 func (e *egressLists) open(t state.AssignedTask) *firewall.Filter {
 	id := t.Task.ID
-	task := firewall.Task{ID: id, ServiceID: t.Task.ServiceID, File: filepath.Join(e.dir(id), learnedFile)}
+	task := firewall.Task{ID: id, ServiceID: firewallService(t), File: filepath.Join(e.dir(id), learnedFile)}
 	if spec := t.Spec.ContainerSpec; spec != nil {
 		task.Hosts, task.Search = spec.Hosts, searchDomains(spec.DNSConfig)
 	}

@@ -32,6 +32,15 @@ func machineRuleOf(t state.AssignedTask, list *egresslist.List) firewall.Machine
 	return rule
 }
 
+// firewallService returns the service under which the firewall records a task's refusals. It is empty for a standalone
+// container, whose task has its own ID in place of a service's.
+func firewallService(t state.AssignedTask) string {
+	if t.Spec.NetworkAttachmentSpec != nil {
+		return ""
+	}
+	return t.Task.ServiceID
+}
+
 // settleMachine makes the firewall forget the ports of the machine that the services' newest tasks have dealt with.
 func (e *egressLists) settleMachine() {
 	e.mu.Lock()

@@ -111,3 +111,15 @@ func TestServedPorts(t *testing.T) {
 		t.Error("a port that the node has closed is served")
 	}
 }
+
+func TestStandaloneContainerHasNoService(t *testing.T) {
+	task := state.AssignedTask{Task: state.Task{ID: "id", ServiceID: "id"}}
+	if got := firewallService(task); got != "id" {
+		t.Errorf("a service's task has the service %q", got)
+	}
+
+	task.Spec.NetworkAttachmentSpec = &swarm.NetworkAttachmentSpec{}
+	if got := firewallService(task); got != "" {
+		t.Errorf("a container has the service %q", got)
+	}
+}
