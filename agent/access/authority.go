@@ -37,6 +37,9 @@ type Authority struct {
 	key  any
 }
 
+// authorityName is the common name of every authority, as in the stored ones.
+const authorityName = "meshswarm people"
+
 // NewAuthority returns the certificate and the key of a new authority, PEM.
 func NewAuthority(now time.Time) (certPEM, keyPEM []byte, err error) {
 	key, keyPEM, err := newKey()
@@ -44,7 +47,7 @@ func NewAuthority(now time.Time) (certPEM, keyPEM []byte, err error) {
 		return nil, nil, err
 	}
 	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: "meshswarm people"}, // as in stored authorities
+		Subject:               pkix.Name{CommonName: authorityName},
 		NotBefore:             secrets.AuthorityStart(now),
 		NotAfter:              now.Add(authorityValidity),
 		KeyUsage:              x509.KeyUsageCertSign,

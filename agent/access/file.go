@@ -84,14 +84,33 @@ func (f *File) Encode() ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// ReadFile reads what Encode has returned. The error is ErrFile if it is something else.
+// ReadFile reads what Encode has returned, even if an editor or git has changed its line endings to CRLF. The error is
+// ErrFile if it is something else.
 func ReadFile(r io.Reader) (*File, error) {
+	content, err := io.ReadAll(io.LimitReader(r, maxFile))
+	if err != nil {
+		return nil, ErrFile
+	}
+
+	if f, err := parseFile(content); err == nil {
+		return f, nil
+	}
+	return parseFile(bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n")))
+}
+
+// IsUserKey reports whether a certificate and a key, in PEM, are those of a File.
+func IsUserKey(cert, key []byte) bool {
+	pair, err := tls.X509KeyPair(cert, key)
+	return err == nil && pair.Leaf.Issuer.CommonName == authorityName
+}
+
+func parseFile(content []byte) (*File, error) {
 	f := &File{}
 	var meta []byte
 	parts := map[string]*[]byte{
 		metaName: &meta, tlsDir + "ca.pem": &f.CA, tlsDir + "cert.pem": &f.Cert, tlsDir + "key.pem": &f.Key,
 	}
-	for archive := tar.NewReader(io.LimitReader(r, maxFile)); ; {
+	for archive := tar.NewReader(bytes.NewReader(content)); ; {
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			break

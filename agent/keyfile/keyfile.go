@@ -6,6 +6,7 @@
 //
 //	text.go        tokens and other keys within a text
 //	passphrase.go  the passphrase of backups, which may have no form of its own
+//	git.go         the keys that a repository's .git has
 //	context.go     leaving keys out of the archive with a build's context
 package keyfile
 
@@ -16,6 +17,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/agent/access"
@@ -35,6 +37,7 @@ type Kind string
 // The kinds of keys. A backup is encrypted, but whoever has it can guess at its passphrase.
 const (
 	Access     Kind = "an access file"
+	AccessKey  Kind = "the key of an access file"
 	Store      Kind = "the file of an off-site store"
 	Passphrase Kind = "the key of a swarm's backups"
 	JoinToken  Kind = "a join token"
@@ -46,7 +49,7 @@ const (
 // Rotation says how to make a leaked key worthless.
 func (k Kind) Rotation() string {
 	switch k {
-	case Access:
+	case Access, AccessKey:
 		return "replace its user with `meshswarm access rm` and `meshswarm access add`"
 	case Store:
 		return "change the store's credentials, run `meshswarm backup --stop`, and set the backups up with a new key"
@@ -112,8 +115,23 @@ func (f Finder) InFile(path string) Key {
 	}
 	defer file.Close()
 
+	if info.Size() <= MaxSize && isImportedKey(path) {
+		return Key{Kind: AccessKey}
+	}
+
 	key, _ := f.read(path, file, info.Size())
 	return key
+}
+
+// isImportedKey reports whether a file is the key of a docker context that was made of an access file. Only the
+// certificate beside it tells it from any other key.
+func isImportedKey(path string) bool {
+	if filepath.Base(path) != "key.pem" {
+		return false
+	}
+
+	cert := readText(filepath.Join(filepath.Dir(path), "cert.pem"))
+	return access.IsUserKey([]byte(cert), []byte(readText(path)))
 }
 
 // read is In for a file of a size. It reads only as much as it needs.

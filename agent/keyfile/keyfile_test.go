@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/keyfile/keyfiletest"
@@ -127,6 +128,7 @@ func TestFiles(t *testing.T) {
 	}{
 		{"an access file", accessFile(t), Access},
 		{"an access file with a newline", accessFile(t) + "\n", Access},
+		{"an access file with CRLF", strings.ReplaceAll(accessFile(t), "\n", "\r\n"), Access},
 		{"another archive", archive(t, "meta.json={}"), ""},
 		{"a small backup", backup(t, 1), Backup},
 		{"a large backup", backup(t, 3*MaxSize), Backup},
@@ -134,6 +136,35 @@ func TestFiles(t *testing.T) {
 	} {
 		if got := (Finder{}).InFile(writeFile(t, "file", c.content)); got.Kind != c.want {
 			t.Errorf("%s: got %q, want %q", c.about, got.Kind, c.want)
+		}
+	}
+}
+
+func TestImportedKey(t *testing.T) {
+	now := time.Now()
+	ca, caKey, err := access.NewAuthority(now)
+	must(t, err)
+	authority, err := access.ParseAuthority(ca, caKey)
+	must(t, err)
+	key, request, err := access.NewKey()
+	must(t, err)
+	cert, _, err := authority.Sign(request, "ada", now, now.Add(time.Hour))
+	must(t, err)
+	foreign, err := access.ReadFile(strings.NewReader(accessFile(t)))
+	must(t, err)
+
+	for about, c := range map[string]struct {
+		cert, key []byte
+		want      Kind
+	}{
+		"a user's key":                  {cert, key, AccessKey},
+		"another key beside its cert":   {cert, foreign.Key, ""},
+		"a pair from another authority": {foreign.Cert, foreign.Key, ""},
+	} {
+		file := writeFile(t, "key.pem", string(c.key))
+		must(t, os.WriteFile(filepath.Join(filepath.Dir(file), "cert.pem"), c.cert, 0o600))
+		if got := (Finder{}).InFile(file); got.Kind != c.want {
+			t.Errorf("%s: got %q, want %q", about, got.Kind, c.want)
 		}
 	}
 }

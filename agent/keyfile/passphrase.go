@@ -41,7 +41,7 @@ func Local() Finder { return finderOf(listFile()) }
 
 func finderOf(list string) (f Finder) {
 	for _, path := range readList(list) {
-		if text := readPassphrase(path); text != "" {
+		if text := readText(path); text != "" {
 			f.passphrases = append(f.passphrases, text)
 		}
 	}
@@ -52,7 +52,7 @@ func finderOf(list string) (f Finder) {
 func Remember(path string) error { return remember(listFile(), path) }
 
 func remember(list, path string) error {
-	text := readPassphrase(path)
+	text := readText(path)
 	if text == "" || inText(text).Found() {
 		return nil
 	}
@@ -70,7 +70,7 @@ func remember(list, path string) error {
 		return nil
 	}
 
-	paths = slices.DeleteFunc(paths, func(other string) bool { return readPassphrase(other) == "" })
+	paths = slices.DeleteFunc(paths, func(other string) bool { return readText(other) == "" })
 	encoded, _ := json.Marshal(append(paths, path)) // strings cannot fail
 	if err := os.MkdirAll(filepath.Dir(list), 0o755); err != nil {
 		return err
@@ -87,8 +87,8 @@ func readList(list string) (paths []string) {
 	return paths
 }
 
-// readPassphrase returns the text of a regular file, or "".
-func readPassphrase(path string) string {
+// readText returns the text of a regular file, or "".
+func readText(path string) string {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return ""
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -128,6 +129,10 @@ func addCommand(p *command.Program) *cli.Command {
 				if _, err := ownapi.New(node).Level(c.Context); err != nil {
 					return err
 				}
+			}
+			file := project.KeyFile{Path: o.output, Remedy: "with --output, name a file"}
+			if err := project.RefuseMounted(c.Context, p, node, file); err != nil {
+				return err
 			}
 			f, err := o.grant(c.Context, p, node)
 			if err != nil {

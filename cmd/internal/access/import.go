@@ -3,16 +3,21 @@ package access
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
+	"strings"
 
+	"github.com/docker/cli/cli/config"
 	"github.com/docker/cli/cli/context/store"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/project"
 )
 
 // notInContextName matches what the docker command does not accept in the name of a context.
@@ -37,6 +42,9 @@ func importCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
+			if err := refuseMountedStore(c.Context, p); err != nil {
+				return err
+			}
 			for i, name := range names {
 				one := *f
 				one.Managers = f.Managers[i : i+1]
@@ -52,6 +60,19 @@ func importCommand(p *command.Program) *cli.Command {
 			return nil
 		},
 	}
+}
+
+// refuseMountedStore refuses a DOCKER_CONFIG that a service of this node mounts. An import needs no node.
+func refuseMountedStore(ctx context.Context, p *command.Program) error {
+	if os.Getenv(config.EnvOverrideConfigDir) == "" || !strings.HasPrefix(p.Address(), "unix://") {
+		return nil
+	}
+
+	if node, err := p.Client(); err == nil {
+		dir := project.KeyFile{Path: config.ContextStoreDir(), Remedy: "set DOCKER_CONFIG to a directory"}
+		return project.RefuseMounted(ctx, p, node, dir)
+	}
+	return nil
 }
 
 // contextNames returns a name for each manager's context. It fails if a name is taken by a context that did not come

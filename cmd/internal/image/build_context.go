@@ -117,6 +117,9 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 			return nil, fmt.Errorf("context %s: %w", name, err)
 		}
 	}
+	if err := c.refuseKeysInGit(); err != nil {
+		return nil, err
+	}
 	if builtin {
 		return c, c.checkSize(maxContextBytes, maxContextFiles)
 	}

@@ -2,12 +2,16 @@ package image
 
 import (
 	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/agent/keyfile"
 	"github.com/meshswarm/meshswarm/agent/keyfile/keyfiletest"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 func TestContextLacksKeys(t *testing.T) {
@@ -31,5 +35,37 @@ func TestContextLacksKeys(t *testing.T) {
 	b.Context = directory(t, ".env=A=1\nT="+keyfiletest.JoinToken)
 	if _, err := newBuildContext(b, builtin); !errors.Is(err, keyfile.ErrRefused) {
 		t.Errorf("with a token in .env: got %v, want a refusal", err)
+	}
+}
+
+func TestKeysInGit(t *testing.T) {
+	for name, c := range map[string]struct {
+		repository, staged, ignored, want string
+	}{
+		"tracked":               {".", keyfiletest.Store, "", "add .git to .dockerignore, and change the store's"},
+		"and ignored":           {".", keyfiletest.Store, "sub/k", "sub/k is the file of an off-site store, which git"},
+		"in a repository below": {"sub", keyfiletest.Store, ".git", "add sub/.git to .dockerignore"},
+		"after the remedy":      {".", keyfiletest.Store, ".git", ""},
+		"only the commit's ID":  {".", keyfiletest.Store, ".git\n!.git/HEAD", ""},
+		"git has a placeholder": {".", "key=", "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := directory(t, "sub/k="+c.staged, ".dockerignore="+c.ignored)
+			for _, args := range [][]string{{"init", "-q", "--template="}, {"add", "-f", "."}} {
+				git := exec.Command(skiptest.Program(t, "git", "git"), args...)
+				git.Dir = filepath.Join(dir, c.repository)
+				if out, err := git.CombinedOutput(); err != nil {
+					t.Fatalf("%v: %s", err, out)
+				}
+			}
+			if err := os.WriteFile(filepath.Join(dir, "sub/k"), []byte(keyfiletest.Store), 0o600); err != nil {
+				t.Fatal(err)
+			}
+
+			_, err := newBuildContext(&compose.Build{Context: dir, Inline: "FROM scratch"}, true)
+			if (err != nil) != (c.want != "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
+				t.Errorf("got %v, want %q", err, c.want)
+			}
+		})
 	}
 }

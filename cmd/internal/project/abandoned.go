@@ -48,9 +48,9 @@ func (a *adapter) checkAbandoned(p *place) error {
 	switch {
 	case p.isVolume() && exists, slices.ContainsFunc(p.binds, a.mayStartAnew):
 		return nil
-	case p.kind == compose.MountVolume:
+	case p.kind == compose.MountVolume && !a.swarm.ForDeployer:
 		remedy = "run `meshswarm volume create " + a.volumeName(p.root) + "`"
-	case p.kind == compose.MountCopy:
+	case p.isVolume():
 		remedy = a.labelRemedy(p.Bind)
 	case p.As != "" || p.chosen:
 		return nil
@@ -120,6 +120,9 @@ func (a *adapter) renameRemedy(p *place, volume string) string {
 	}
 	remedy := fmt.Sprintf("take the data along with `%smeshswarm volume export %s | meshswarm volume import %s`", stop,
 		volume, a.volumeName(p.root))
+	if a.swarm.ForDeployer {
+		remedy = "write the old path again, or have an admin " + remedy
+	}
 	if a.seeded[volume] != "" && p.kind == compose.MountCopy && p.As == "" {
 		remedy += ", and write " + line(p.Bind, compose.MountCopy)
 	}
@@ -133,4 +136,12 @@ func mountedPath(m mount.Mount) string {
 		return root
 	}
 	return root + "/" + subpath
+}
+
+// adminOnly ends a remedy that creates or imports a volume, which a deployer may not.
+func (a *adapter) adminOnly() string {
+	if a.swarm.ForDeployer {
+		return " (ask an admin to run that)"
+	}
+	return ""
 }

@@ -156,6 +156,7 @@ func (a *adapter) omit(b compose.Bind) {
 func (a *adapter) convert(p *place) error {
 	if p.kind == compose.MountNode {
 		a.keep(p)
+		a.refuseHiddenBinds(p)
 		a.labelReplaced(p)
 		a.followEdits(p)
 		a.refuseBoundKeys(p)

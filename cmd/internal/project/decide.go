@@ -414,8 +414,8 @@ func (a *adapter) checkVolume(p *place) error {
 	}
 	if a.wasSent(p.Path) && isDirWithFiles(p.Source) {
 		return fmt.Errorf("the services have its files now, and the volume would be empty: first run `tar -C %s -c . "+
-			"| meshswarm volume import %s`, or for an empty one `meshswarm volume create %[2]s`", p.Path,
-			a.volumeName(p.root))
+			"| meshswarm volume import %s`, or for an empty one `meshswarm volume create %[2]s`%s", p.Path,
+			a.volumeName(p.root), a.adminOnly())
 	}
 	sources := []string{p.Source}
 	for _, b := range p.binds {
@@ -431,7 +431,7 @@ func (a *adapter) checkVolume(p *place) error {
 		if n := a.swarm.nodeWithFiles(source); n != nil {
 			return fmt.Errorf("node %s has files at %s, and the volume would be empty: stop what writes there, and "+
 				"run `tar -C %[2]s -c . | meshswarm volume import %s` on that node; for an empty volume, run "+
-				"`meshswarm volume create %[3]s`", n.name(), source, a.volumeName(p.root))
+				"`meshswarm volume create %[3]s`%s", n.name(), source, a.volumeName(p.root), a.adminOnly())
 		}
 	}
 	return nil

@@ -8,10 +8,12 @@
 //	rules.go                       what becomes of a path otherwise
 //	convert.go, names.go           changing the specs; the names of volumes and secrets
 //	abandoned.go                   the volumes with data that a deploy would stop mounting
+//	bound_data.go                  the same for bind mounts
 //	defaults.go                    what a deploy changes about a path's earlier form
 //	send.go, seed.go               the files of read-only paths, and those of volumes
 //	tree.go                        reading a path's files
 //	keys.go, keys_sent.go          the swarm's own keys among them; those that earlier deploys have sent
+//	keys_new.go                    the keys that other commands would put into a deployed bind mount
 //	origins.go                     which of them git tracks (git.go) or ignores (gitignore.go)
 //	seed_version.go, versions.go   whether a volume needs a new seed; the versions that the swarm has
 //	leftovers.go                   the untracked files that a new seed takes over from the one before

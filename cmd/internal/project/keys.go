@@ -105,17 +105,13 @@ func (a *adapter) reportKeys(root string, f *keyFilter) error {
 // refuseBoundKeys refuses a bind mount of a project's path that has a key. It sees only this machine's files. Those
 // also count with an address or an access file, if a node has the same path: the command may still run on that node.
 func (a *adapter) refuseBoundKeys(p *place) {
-	source := p.Source
-	if p.former != nil {
-		source = p.former.Source
-	}
-
+	source := p.boundSource()
 	mayBeHere := !a.Machine.Remote || (source == p.Source && a.swarm.nodeWithPath(source) != nil)
 	if !mayBeHere || !a.isOwn(p) {
 		return
 	}
 
-	finder := keyfile.Local()
+	finder, refused := keyfile.Local(), map[string]bool{}
 	for _, name := range searchedFiles(source) {
 		file := filepath.Join(source, filepath.FromSlash(name))
 		key := finder.InFile(file)
@@ -128,18 +124,49 @@ func (a *adapter) refuseBoundKeys(p *place) {
 		if i >= 0 {
 			a.refuse(&place{Bind: p.binds[i]}, p.Path, "%v. If a task has had it already, %s",
 				fmt.Errorf("it mounts %s, where %w", p.Path, key.Refusal(fromHere(file))), key.Kind.Rotation())
+			refused[file] = true
+		}
+	}
+	a.refuseKeysInGit(p, refused)
+}
+
+// refuseKeysInGit refuses a bind mount that shows the .git of a repository with a key, unless that file is refused.
+func (a *adapter) refuseKeysInGit(p *place, refused map[string]bool) {
+	dir, gitName := p.boundSource(), ".git"
+	if filepath.Base(dir) == ".git" {
+		dir, gitName = filepath.Dir(dir), "."
+	}
+	if !isDir(filepath.Join(dir, ".git")) {
+		return
+	}
+
+	keys := keyfile.Local().InGit(dir, func(file string) bool { return refused[file] })
+	for _, name := range slices.Sorted(maps.Keys(keys)) {
+		file := filepath.Join(dir, filepath.FromSlash(name))
+		if i := slices.IndexFunc(p.binds, func(b compose.Bind) bool { return a.leaks(b, gitName, file) }); i >= 0 {
+			remedy := "remove that mount"
+			if gitName != "." {
+				remedy = "cover it with the mount `- " + path.Join(p.binds[i].Target, gitName) + "`"
+			}
+			a.refuse(&place{Bind: p.binds[i]}, p.Path, "it mounts %s, and %v", p.Path,
+				keys[name].RefusalOfGit(fromHere(file), remedy))
 		}
 	}
 }
 
 // leaks reports whether a bind mount shows a container a file that it does not get as a secret.
 func (a *adapter) leaks(b compose.Bind, name, file string) bool {
-	c, top := a.container(b), path.Clean(b.Target)
-	isCovered := slices.ContainsFunc(mountTargets(c), func(target string) bool {
+	c := a.container(b)
+	return !isCovered(c, b.Target, name) && a.newKeyFilter(c).keyIn(file).Found()
+}
+
+// isCovered reports whether another mount of a container hides a name in the mount at top.
+func isCovered(c *swarm.ContainerSpec, top, name string) bool {
+	top = path.Clean(top)
+	return slices.ContainsFunc(mountTargets(c), func(target string) bool {
 		_, isBelow := below(top, target)
 		return isBelow && target != top && isInside(target, path.Join(top, name))
 	})
-	return !isCovered && a.newKeyFilter(c).keyIn(file).Found()
 }
 
 // searchedFiles returns the names of the regular files at or below a path, the shallowest first. It follows no link

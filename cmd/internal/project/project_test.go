@@ -27,6 +27,7 @@ import (
 type deploy struct {
 	// files are in the checkout: NAME, NAME=CONTENT, NAME* (executable), NAME! (private), NAME/ or NAME->TARGET.
 	files    string
+	dir      string // an existing checkout, in place of files
 	services string
 	declares string // a named volume
 	// has are paths of node1, with a / at the end if they are empty directories. $DIR is the checkout.
@@ -142,7 +143,10 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 // run returns the stack, and a text with its mounts, the notes and the errors.
 func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, string) {
 	t.Helper()
-	dir := writeCheckout(t, d.files)
+	dir := d.dir
+	if dir == "" {
+		dir = writeCheckout(t, d.files)
+	}
 	t.Setenv("HOME", filepath.Dir(dir))
 	text := "services:\n  " + strings.ReplaceAll(d.services, "; ", "\n  ") + "\nvolumes: {" +
 		cmp.Or(d.declares, "named") + ": }\n"

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/secrets/durable"
@@ -114,6 +115,12 @@ func backUpToFile(ctx context.Context, p *command.Program, node *client.Client, 
 	if err := checkNotStack(ctx, node, path); err != nil {
 		return err
 	}
+	lookup, cancel := context.WithTimeout(ctx, stackLookup) // a backup needs no leader
+	defer cancel()
+	file := project.KeyFile{Path: path, Remedy: "name a file", IsBackup: true}
+	if err := project.RefuseMounted(lookup, p, node, file, existingKey(from)); err != nil {
+		return err
+	}
 	key, _, err := newKey(ctx, p, node, from, nil)
 	if err != nil {
 		return err
@@ -126,6 +133,11 @@ func backUpToFile(ctx context.Context, p *command.Program, node *client.Client, 
 		"passphrase or key: keep both, in different places.\n", about.SwarmID, about.Index, path)
 	fmt.Fprintln(p.Out, "It has no volumes or images: `meshswarm backup --outside` also backs up those.")
 	return nil
+}
+
+// existingKey describes a file with a key that the user has made.
+func existingKey(path string) project.KeyFile {
+	return project.KeyFile{Path: path, Remedy: "move it to a directory"}
 }
 
 // newKey asks for the passphrase, once the node has answered, and derives the backup's key. store is the content of an

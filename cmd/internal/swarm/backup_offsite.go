@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
@@ -34,6 +35,9 @@ func keepBackups(
 	if errors.Is(err, snapshot.ErrKey) {
 		return fmt.Errorf("%w\nOnly for a store without backups, make a key with `openssl rand -base64 32`", err)
 	} else if err != nil {
+		return err
+	}
+	if err := project.RefuseMounted(ctx, p, node, existingKey(path), existingKey(from)); err != nil {
 		return err
 	}
 	key, passphrase, err := newKey(ctx, p, node, from, file)
