@@ -61,7 +61,7 @@ func (r *run) holdGuards(planned *state.Deploy) {
 
 	if r.Phase == state.PhaseEnded {
 		for _, l := range siteguard.Losses(now, after, change) {
-			r.note("note: %s keeps %s; to remove that, deploy it with the option public", l.URL(), l.Options())
+			r.note("%s", l.Note())
 		}
 	}
 
@@ -136,6 +136,38 @@ func (r *run) setSites(now, next siteguard.Swarm, acted []string) {
 			a.Deploy = r.d.Number
 		}
 		r.act(a, name)
+	}
+}
+
+// restoreSites corrects the earlier specs of an undo as those of a rollback, and says which guards stay.
+func (r *run) restoreSites(earlier map[string]*swarm.ServiceSpec) {
+	now := r.sw.sites()
+	original, after := now, now
+	for _, c := range r.Changes {
+		switch {
+		case c.Created:
+			original = original.Without(c.Name)
+		case c.Before != nil:
+			original = original.With(c.Before)
+		}
+
+		switch {
+		case earlier[c.Name] != nil:
+			after = after.With(earlier[c.Name])
+		case c.Created && !r.stays(c.Name):
+			after = after.Without(c.Name)
+		}
+	}
+
+	for _, l := range siteguard.Losses(now, original, siteguard.Rollback) {
+		if l.Now.Stack == r.d.Stack {
+			r.note("%s", l.Note())
+		}
+	}
+
+	restored := siteguard.Restore(now, original, after, func(service string) bool { return earlier[service] != nil })
+	for name, spec := range earlier {
+		siteguard.SetSites(spec, restored.Services[name].Sites)
 	}
 }
 

@@ -149,6 +149,7 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 		earlier[c.Name] = &spec
 	}
 	r.keepGuards(earlier)
+	r.restoreSites(earlier)
 	return earlier
 }
 

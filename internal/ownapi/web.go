@@ -24,7 +24,7 @@ type Site struct {
 	MaxBody int64 `json:"MaxBody,omitempty"`
 	// Rate is the site's own limit for each client, such as "600/m".
 	Rate string `json:"Rate,omitempty"`
-	// Guards maps each of the options allow, auth and auth-url that applies to the route of the site that has it.
+	// Guards maps each of allow, auth, auth-url, public, "private" and "local" that applies to the route that has it.
 	Guards map[string]string `json:"Guards,omitempty"`
 	// OpenProblem says why a site from before an upgrade admits more clients than a new one would, and what to add.
 	OpenProblem string `json:"OpenProblem,omitempty"`

@@ -7,6 +7,8 @@
 //   - swarm.go has the sites of all services, and finds the site that serves a URL.
 //   - loss.go finds the URLs that a change would open. The leader refuses such a request.
 //   - keep.go corrects a change instead. That is for rollbacks, and for the steps of a deploy, which are not refused.
+//   - restore.go keeps public paths open under the guards that a rollback keeps, and finds paths that a change closes.
+//   - private.go keeps private domains private, in refusals and rollbacks.
 //   - anticipate.go gives paths the guards of a deploy's end while it runs.
 //   - open.go has the routes from before guards were inherited, which stay open until their owner decides.
 //

@@ -54,7 +54,7 @@ func KeepInRollback(before Swarm, previous *swarm.ServiceSpec) []Loss {
 		return nil
 	}
 
-	kept := Keep(before, after, Rollback, func(service string) bool { return service == previous.Name })
+	kept := Restore(before, after, after, func(service string) bool { return service == previous.Name })
 	SetSites(previous, kept.Services[previous.Name].Sites)
 	return losses
 }
@@ -90,6 +90,10 @@ func (k keeper) add(l Loss) {
 	}
 	for _, g := range l.guards {
 		g.copy(&site, g.source(l.Was.Guards).Site)
+	}
+
+	if l.guards == nil { // its domain was private
+		site.Public = false
 	}
 
 	// A password that was sent only over HTTPS must not travel in clear.

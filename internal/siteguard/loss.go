@@ -1,8 +1,8 @@
 package siteguard
 
 import (
-	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -26,12 +26,14 @@ type Loss struct {
 	Host, Path string
 	// Was and Now serve the URL before and after the change.
 	Was, Now *Route
-	guards   []*guard
+	// guards is empty if the URL loses the protection of its private domain instead.
+	guards []*guard
+	pools  []netip.Prefix
 }
 
 // Losses returns the URLs that lose a guard between two moments, sorted. A URL that is no longer served loses nothing.
 func Losses(before, after Swarm, change Change) (losses []Loss) {
-	if !before.HasGuards() {
+	if !before.HasGuards() && (change != Rollback || !before.hasPrivateSites()) {
 		return nil
 	}
 
@@ -44,7 +46,8 @@ func Losses(before, after Swarm, change Change) (losses []Loss) {
 		for _, path := range sortedSet(paths) {
 			l := Loss{Host: host, Path: path, Was: c.before.find(host, path), Now: c.after.find(host, path)}
 			l.guards = c.lostGuards(l)
-			if l.guards != nil {
+			l.pools = before.Pools
+			if l.guards != nil || c.losesPrivacy(l) {
 				losses = append(losses, l)
 			}
 		}
@@ -63,14 +66,19 @@ type comparison struct {
 	change        Change
 }
 
-func (c comparison) lostGuards(l Loss) (lost []*guard) {
+// canLose reports whether a URL has to stay as well protected as it was.
+func (c comparison) canLose(l Loss) bool {
 	if l.Was == nil || l.Now == nil || l.Now.Status != 0 || c.isOnPurpose(l) {
-		return nil
+		return false
 	}
 
 	// A host that gets its own sites, or falls back to a wildcard or the default, is another site altogether, unless
 	// the same tasks answer.
-	if l.Was.Host != l.Now.Host && l.Was.Service != l.Now.Service {
+	return l.Was.Host == l.Now.Host || l.Was.Service == l.Now.Service
+}
+
+func (c comparison) lostGuards(l Loss) (lost []*guard) {
+	if !c.canLose(l) {
 		return nil
 	}
 
@@ -136,6 +144,10 @@ func (l Loss) URL() string { return l.Host + l.Path }
 
 // Options names the guards that are lost, such as "allow and auth".
 func (l Loss) Options() string {
+	if l.guards == nil {
+		return "the limit to private clients"
+	}
+
 	var options []string
 	for _, g := range l.guards {
 		options = append(options, g.option)
@@ -144,33 +156,11 @@ func (l Loss) Options() string {
 }
 
 // Source returns the site that had the first of the lost guards.
-func (l Loss) Source() *state.ServiceSite { return l.guards[0].source(l.Was.Guards) }
-
-// Err returns the refusal of the change, which names the remedy.
-func (l Loss) Err() error {
-	// Unless one deploy changes both services, the new site is added while the old one still has the route.
-	isSeparate := l.Was.Service != l.Now.Service && (l.Was.Stack != l.Now.Stack || l.Was.Stack == "")
-
-	var err error
-	switch {
-	case l.Now.Route() != l.URL() && isSeparate:
-		next := siteAt(l)
-		next.Standby = true
-		err = fmt.Errorf("%s would lose %s, because the site %s would serve it: to accept that, first give service %s "+
-			"the site `%s`", l.URL(), l.Options(), l.Now.Route(), l.Now.Service, publicLine(next))
-	case l.Now.Route() != l.URL():
-		err = fmt.Errorf("%s would lose %s, because the site %s of service %s would serve it: keep a guarded site for "+
-			"it, or open it with the site `%s`", l.URL(), l.Options(), l.Now.Route(), l.Now.Service,
-			publicLine(siteAt(l)))
-	case l.Source().Route() != l.URL():
-		err = fmt.Errorf("site %s of service %s would lose %s, which it has from %s: give it its own, or open it "+
-			"with the option public, as in `%s`", l.URL(), l.Now.Service, l.Options(), l.Source().Route(),
-			publicLine(*l.Now.Site))
-	default:
-		err = fmt.Errorf("site %s would lose %s: keep that, or remove it on purpose with the option public, as in `%s`",
-			l.URL(), l.Options(), publicLine(*l.Now.Site))
+func (l Loss) Source() *state.ServiceSite {
+	if l.guards == nil {
+		return &l.Was.ServiceSite
 	}
-	return &state.SiteError{Route: l.Now.Route(), Err: err}
+	return l.guards[0].source(l.Was.Guards)
 }
 
 // publicLine returns a site with the option public. It leaves out the options that a Compose file writes differently,

@@ -80,6 +80,8 @@ func TestLosses(t *testing.T) {
 	for name, c := range map[string]struct{ before, after, want string }{
 		"a dropped option": {root, "web: a.test:80,log", "site a.test would lose auth: keep that, or remove it on " +
 			"purpose with the option public, as in `a.test:80,log,public`"},
+		"a private domain": {"web: a.internal:80,auth=u", "web: a.internal:80", "allow=fc00::/7,public`. That keeps " +
+			"it private; without allow, public also opens it to the internet"},
 		"on purpose":         {root, "web: a.test:80,public", ""},
 		"other users":        {root, "web: a.test:80,auth=v", ""},
 		"another kind":       {root, "web: a.test:80,allow=::1", "would lose auth"},
@@ -138,6 +140,29 @@ func TestKeepInRollbacks(t *testing.T) {
 	} {
 		isOwn := func(service string) bool { return !strings.Contains(service, "/") }
 		if got := format(Keep(parse(t, c.before), parse(t, c.after), Rollback, isOwn)); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestRestore(t *testing.T) {
+	const now = "web: a.test:80,auth=u a.test/x:80,public"
+	for name, c := range map[string]struct{ now, earlier, want string }{
+		"a webhook":            {now, "web: a.test:80 a.test/x:80 a.test/x/y:80", now + " a.test/x/y:80"},
+		"without its own site": {now, "web: a.test:80", now},
+		"it was guarded":       {now, "web: a.test:80,auth=u a.test/x:80", "web: a.test:80,auth=u a.test/x:80"},
+		"no guard is kept":     {"web: a.test:80 a.test/x:80,public", "web: a.test:80", "web: a.test:80"},
+		"a guard below it": {
+			now + " a.test/x/y:80,auth=u", "web: a.test:80 a.test/x:80", now + " a.test/x/y:80,auth=u,public",
+		},
+		"a private domain": {"web: a.internal:80", "web: a.internal:81,public", "web: a.internal:81"},
+		"a private path": {
+			"web: a.internal:80,public a.internal/x:80", "web: a.internal:81,public",
+			"web: a.internal:81,public a.internal/x:81",
+		},
+	} {
+		earlier := parse(t, c.earlier)
+		if got := format(Restore(parse(t, c.now), earlier, earlier, func(string) bool { return true })); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

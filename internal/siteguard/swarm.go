@@ -2,6 +2,7 @@ package siteguard
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -17,6 +18,8 @@ type Swarm struct {
 	// Inherits is state.View.InheritsGuards, and Open is state.Cluster.OpenRoutes.
 	Inherits bool
 	Open     []string
+	// Pools have the addresses of the tasks. Only refusals use them.
+	Pools []netip.Prefix
 }
 
 // Service has the sites of a service. ID is "" for one that does not exist yet.
@@ -28,6 +31,10 @@ type Service struct {
 // Of returns the sites in a view.
 func Of(v state.View) Swarm {
 	sw := Swarm{Services: map[string]Service{}, Inherits: v.InheritsGuards(), Open: v.OpenRoutes()}
+	if c := v.Cluster(); c != nil {
+		sw.Pools = append(slices.Clone(c.DefaultAddrPool), c.UniqueLocal())
+	}
+
 	for _, s := range v.Services() {
 		if sites := s.Sites(); sites != nil {
 			sw.Services[s.Spec.Name] = Service{ID: s.ID, Stack: s.Spec.Labels[state.LabelStack], Sites: sites}
@@ -220,4 +227,24 @@ func (r *Route) Sources() (sources map[string]string) {
 		sources[g.option] = g.source(r.Guards).Route()
 	}
 	return sources
+}
+
+// Access is Sources, with "private", "local" or "public" for the route itself if its domain or its option says who may
+// call it.
+func (r *Route) Access() map[string]string {
+	var word string
+	switch {
+	case r.Public:
+		word = "public"
+	case r.Guards.Clients == state.PrivateClients:
+		word = "private"
+	case r.Guards.Clients == state.LocalClients:
+		word = "local"
+	default:
+		return r.Sources()
+	}
+
+	access := map[string]string{word: r.Route()}
+	maps.Copy(access, r.Sources())
+	return access
 }

@@ -42,7 +42,8 @@ func keepInRollback(previous, present *swarm.ServiceSpec, guards ...string) (war
 	})
 	remedy := "`meshswarm service update --label-rm " + strings.Join(kept, " --label-rm ") + " " + present.Name + "`"
 
-	const guardRemedy = "add the site again with the option public (`meshswarm service update --web-add`)"
+	const guardRemedy = "add the site again with the option public (`meshswarm service update --web-add`), which " +
+		"opens even a private domain to the internet unless the site has allow"
 
 	isUnchanged := state.SameJSON(previous, present)
 	switch {

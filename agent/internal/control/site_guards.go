@@ -40,7 +40,7 @@ func (b *Backend) followGuards(v state.View, ops []state.Op) ([]state.Op, error)
 		isRewritten := func(o siteguard.OpenSite) bool {
 			return !slices.Contains(before.Services[o.Service].Sites, *o.Site)
 		}
-		if err := joinRefusals(b.guardRefusals(before, after, b.guardChange, isRewritten)); err != nil {
+		if err := joinRefusals(b.guardRefusals(before, after, b.guardChange, "", isRewritten)); err != nil {
 			return nil, err
 		}
 	}
@@ -86,16 +86,22 @@ type guardRefusal struct {
 }
 
 // guardRefusals returns an error for each URL that would lose a guard. A request is also refused for each site from
-// before the upgrade that stays open, if isRewritten selects it.
+// before the upgrade that stays open, if isRewritten selects it. deployed is the stack of a deploy, or "".
 func (b *Backend) guardRefusals(
-	before, after siteguard.Swarm, change siteguard.Change, isRewritten func(siteguard.OpenSite) bool,
+	before, after siteguard.Swarm, change siteguard.Change, deployed string, isRewritten func(siteguard.OpenSite) bool,
 ) (all []guardRefusal) {
 	isHidden := func(stack string) bool { return b.scope != nil && !b.scope.HasStack(stack) }
 	for _, l := range siteguard.Losses(before, after, change) {
 		if slices.ContainsFunc([]string{l.Was.Stack, l.Now.Stack, l.Source().Stack}, isHidden) {
 			return []guardRefusal{{err: errOthers}}
 		}
-		all = append(all, guardRefusal{l.Now.Service, apierr.Invalid("%w", l.Err())})
+
+		err := l.Err()
+		isInFiles := deployed != "" && l.Now.Stack == deployed
+		if !isInFiles && slices.Equal(before.Services[l.Now.Service].Sites, after.Services[l.Now.Service].Sites) {
+			err = l.ErrOfOther()
+		}
+		all = append(all, guardRefusal{l.Now.Service, apierr.Invalid("%w", err)})
 	}
 
 	if change == siteguard.Request {
@@ -141,7 +147,7 @@ func (b *Backend) deployRefusals(
 
 	// A request can list any name, and must not learn of another stack's sites by that.
 	isListed := func(o siteguard.OpenSite) bool { return o.Stack == stack && slices.Contains(listed, o.Service) }
-	return b.guardRefusals(now, target, change, isListed)
+	return b.guardRefusals(now, target, change, stack, isListed)
 }
 
 // checkDeployGuards refuses a planned deploy that would end without a guard, before it changes anything.
@@ -204,7 +210,8 @@ func (b *Backend) checkStepGuards(before, after state.View, d *state.Deploy) err
 		return nil
 	}
 
-	refusals := b.For(d.Run.Scope).guardRefusals(siteguard.Of(before), siteguard.Of(after), deploy.GuardChange(d), nil)
+	change := deploy.GuardChange(d)
+	refusals := b.For(d.Run.Scope).guardRefusals(siteguard.Of(before), siteguard.Of(after), change, d.Stack, nil)
 	if len(refusals) == 0 {
 		return nil
 	}
@@ -275,7 +282,7 @@ func describeGuards(v state.View, sites []ownapi.Site) map[string]siteguard.Open
 	sw := siteguard.Of(v)
 	routes := sw.Routes()
 	for i, s := range sites {
-		sites[i].Guards = routes[s.Route].Sources()
+		sites[i].Guards = routes[s.Route].Access()
 	}
 
 	open := map[string]siteguard.OpenSite{}

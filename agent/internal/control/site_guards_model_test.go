@@ -28,7 +28,10 @@ func TestGuardsModel(t *testing.T) {
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				m := &guardsModel{world: w, rand: rand.New(rand.NewPCG(seed, 0))}
+				m := &guardsModel{world: w, rand: rand.New(rand.NewPCG(seed, 0)), domain: "x.test"}
+				if seed%3 == 2 {
+					m.domain = "x.internal"
+				}
 				defer w.start(m.watchGuards)()
 
 				for i := 0; i < 20 && !t.Failed(); i++ {
@@ -42,7 +45,7 @@ func TestGuardsModel(t *testing.T) {
 
 var (
 	modelServices = []string{"a", "b", "c"}
-	modelRoutes   = []string{"*.x.test", "w.x.test", "w.x.test/p", "w.x.test/p/q", "w.x.test/r", "v.x.test/p"}
+	modelRoutes   = []string{"*.%s", "w.%s", "w.%s/p", "w.%s/p/q", "w.%s/r", "v.%s/p"}
 	modelOptions  = []string{
 		":80", ":80", ":80", ":80,auth=users", ":80,auth=admins", ":80,allow=10.0.0.0/8", ":80,auth-url=http://login",
 		":80,auth=users,allow=10.0.0.0/8", ":80,public", ":80,public", ",status=404", ",redirect=elsewhere.test",
@@ -51,7 +54,8 @@ var (
 
 type guardsModel struct {
 	*world
-	rand *rand.Rand
+	rand   *rand.Rand
+	domain string
 	// files are the services of the deploys that were accepted.
 	files []string
 }
@@ -69,12 +73,14 @@ func (m *guardsModel) change() {
 	case n < 4:
 		m.deploy()
 	case n < 5 && m.files != nil:
+		defer m.checkStillPrivate(m.serveURLs(m.store.View()))
 		if _, err := m.submit(pick(m, m.files), "rollback", "prune"); err == nil {
 			m.settle()
 		}
 	case n < 6:
 		_ = client.RemoveService(name)
 	case n < 8:
+		defer m.checkStillPrivate(m.serveURLs(m.store.View()))
 		_ = m.rollBackService(name)
 	default:
 		m.update(client, name)
@@ -128,7 +134,8 @@ func (m *guardsModel) randomFile() string {
 	}
 
 	taken := m.store.View().ServiceByName("other").Sites()
-	for _, route := range modelRoutes {
+	for _, pattern := range modelRoutes {
+		route := fmt.Sprintf(pattern, m.domain)
 		isTaken := slices.ContainsFunc(taken, func(s state.Site) bool { return s.Route() == route })
 		if !isTaken && m.rand.IntN(4) > 0 {
 			lines[m.rand.IntN(len(lines))] += " site=" + route + pick(m, modelOptions) + ",http"
@@ -140,7 +147,7 @@ func (m *guardsModel) randomFile() string {
 // update adds, replaces or removes a site of a service, which it creates if need be. The service "other" is in another
 // stack. An update may fail, and be rolled back by the scheduler.
 func (m *guardsModel) update(client *Backend, name string) {
-	site, err := state.ParseSite(pick(m, modelRoutes) + pick(m, modelOptions) + ",http")
+	site, err := state.ParseSite(fmt.Sprintf(pick(m, modelRoutes), m.domain) + pick(m, modelOptions) + ",http")
 	m.must(err)
 
 	s, err := client.GetService(name, false)
@@ -178,9 +185,9 @@ func (m *guardsModel) update(client *Backend, name string) {
 // watchGuards compares the guards of some URLs before and after each commit.
 func (m *guardsModel) watchGuards(ctx context.Context) {
 	var before []servedURL
-	_ = m.store.Follow(ctx, func(v state.View) { before = serveURLs(v) }, func(commits []state.Commit) {
+	_ = m.store.Follow(ctx, func(v state.View) { before = m.serveURLs(v) }, func(commits []state.Commit) {
 		for _, c := range commits {
-			after := serveURLs(c.View)
+			after := m.serveURLs(c.View)
 			for i, was := range before {
 				if now := after[i]; was.opensTo(now) {
 					m.t.Errorf("%s was served by %s of %s with %q, and now by %s of %s with %q", now.url, was.site,
@@ -192,11 +199,23 @@ func (m *guardsModel) watchGuards(ctx context.Context) {
 	})
 }
 
+// checkStillPrivate checks that a rollback has opened no private site to the internet.
+func (m *guardsModel) checkStillPrivate(before []servedURL) {
+	for i, now := range m.serveURLs(m.store.View()) {
+		was := before[i]
+		isOpen := now.site != nil && now.site.Public && now.guards == nil
+		if was.isPrivate && isOpen && was.site.Route() == now.site.Route() {
+			m.t.Errorf("%s was private, and a rollback has given it the site %s", now.url, now.site)
+		}
+	}
+}
+
 // servedURL is what a node does with the requests for a URL. site is nil if it has none.
 type servedURL struct {
-	url    string
-	site   *state.ServiceSite
-	guards []string
+	url       string
+	site      *state.ServiceSite
+	guards    []string
+	isPrivate bool
 	// isBelowWildcard is set if the URL's host has sites of its own, but no whole one.
 	isBelowWildcard bool
 }
@@ -216,7 +235,7 @@ func (was servedURL) opensTo(now servedURL) bool {
 }
 
 // serveURLs finds the sites of some URLs in the assignments of a node, without package siteguard.
-func serveURLs(v state.View) (urls []servedURL) {
+func (m *guardsModel) serveURLs(v state.View) (urls []servedURL) {
 	var served []state.ServiceSite
 	v.ServedSites(func(s *state.Service, site state.Site) {
 		served = append(served, state.ServiceSite{
@@ -226,10 +245,10 @@ func serveURLs(v state.View) (urls []servedURL) {
 	})
 	guards := state.GuardsOf(served)
 
-	for _, name := range []string{"u.x.test", "v.x.test", "w.x.test"} {
+	for _, name := range []string{"u." + m.domain, "v." + m.domain, "w." + m.domain} {
 		host := name
 		if !slices.ContainsFunc(served, func(s state.ServiceSite) bool { return s.Host == name }) {
-			host = "*.x.test"
+			host = "*." + m.domain
 		}
 		isWhole := slices.ContainsFunc(served, func(s state.ServiceSite) bool { return s.Route() == host })
 
@@ -239,6 +258,7 @@ func serveURLs(v state.View) (urls []servedURL) {
 				isLonger := u.site == nil || len(s.Path) > len(u.site.Path)
 				if s.Host == host && strings.HasPrefix(path, s.Path+"/") && isLonger {
 					u.site, u.guards = &served[i], guardNames(guards[i])
+					u.isPrivate = guards[i].Clients != state.AnyClients
 				}
 			}
 			urls = append(urls, u)

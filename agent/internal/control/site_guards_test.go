@@ -67,6 +67,36 @@ func TestServiceRollbackKeepsGuards(t *testing.T) {
 	})
 }
 
+func TestPrivateDomainStaysPrivate(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		wantAccess := func(want string) {
+			t.Helper()
+			if got := ListSites(w.store.View(), time.Now())[0].Guards; got[want] == "" {
+				t.Errorf("the site's guards are %q, want %s", got, want)
+			}
+		}
+
+		w.mustDeploy("web=app:1 site=a.localhost:80,auth=users")
+		err := w.setSites("web", "a.localhost:80")
+		wantRefusal(t, "an update", err, "without allow, public also opens it to the internet")
+
+		w.must(w.setSites("web", strings.Split(err.Error(), "`")[1]))
+		wantAccess("allow")
+		assigned := w.store.View().AssignedWeb(w.store.View().ServiceByName("web"))
+		for _, pool := range assigned.Pools {
+			if !slices.Contains(assigned.Sites[0].Allow.List(), pool.String()) {
+				t.Errorf("the advised site %s does not admit the tasks in %s", assigned.Sites[0], pool)
+			}
+		}
+
+		w.mustDeploy("web=app:1 site=a.localhost:80,public")
+		wantAccess("public")
+		w.mustDeploy("web=app:2 site=a.localhost:80")
+		w.must(w.rollBackService("web"))
+		wantAccess("local")
+	})
+}
+
 // A removal may not open the path of another stack. A deployer does not learn whose path that is.
 func TestRemovalAboveAnotherStack(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
@@ -77,6 +107,18 @@ func TestRemovalAboveAnotherStack(t *testing.T) {
 		w.must(err)
 
 		wantRefusal(t, "the removal", w.backend.RemoveService("web"), "site a.test/api of service api would lose auth")
+
+		removal := ownapi.Change{Do: "remove", Kind: "service", ID: w.store.View().ServiceByName("web").ID}
+		answer, err := w.backend.DryRun(ownapi.DryRunRequest{
+			Stack: testStack, Sites: map[string]string{}, Changes: []ownapi.Change{removal},
+		})
+		w.must(err)
+		const command = "first running `meshswarm service update --web-add a.test/api:80,public api`"
+		if got := answer.RefusedSites; len(got) != 1 || !strings.Contains(got[0].Message, command) {
+			t.Errorf("a dry run of the stack's removal refuses %+v, want the remedy %s", got, command)
+		}
+		wantRefusal(t, "an update", w.setSites("web", "a.test:80,public"), command)
+
 		deployer := w.backend.For(&state.Scope{Stacks: []string{testStack}})
 		wantRefusal(t, "a deployer's removal", deployer.RemoveService("web"), errOthers.Error())
 

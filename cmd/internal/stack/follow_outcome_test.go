@@ -17,6 +17,7 @@ import (
 func followFor(t *testing.T, o Options, stateAfter func(time.Duration) ownapi.DeployProgress) (string, error) {
 	var out strings.Builder
 	plan := newPlan(&command.Program{Out: &out, Err: &out}, nil, &compose.Stack{Name: "shop"}, &o)
+	plan.have = &stackState{}
 	began := time.Now()
 	err := plan.follow(t.Context(), stateAfter(0), func(context.Context, int, bool) (ownapi.DeployProgress, error) {
 		return stateAfter(time.Since(began)), nil

@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/siteguard"
@@ -40,12 +45,11 @@ func (plan *stackPlan) keepGuards(level int) {
 	after.Inherits = before.Inherits
 
 	for _, l := range siteguard.Losses(before, after, siteguard.Rollback) {
-		fmt.Fprintf(plan.p.Err, "note: %s keeps %s; to remove that, deploy it with the option public\n", l.URL(),
-			l.Options())
+		fmt.Fprintln(plan.p.Err, l.Note())
 	}
 
 	isListed := func(name string) bool { return plan.service(name) != nil }
-	kept := siteguard.Keep(before, after, siteguard.Rollback, isListed)
+	kept := siteguard.Restore(before, after, after, isListed)
 	for i := range plan.stack.Services {
 		spec := &plan.stack.Services[i].Spec
 		siteguard.SetSites(spec, kept.Services[spec.Name].Sites)
@@ -72,6 +76,43 @@ func (plan *stackPlan) warnOfLostGuards(ctx context.Context) error {
 	return nil
 }
 
+// swarmSites is guardedSites with the sites of all stacks, and with inherited guards.
+func (plan *stackPlan) swarmSites() (before, after siteguard.Swarm) {
+	var others []*swarm.ServiceSpec
+	for i, s := range plan.have.all {
+		if _, isOfStack := plan.have.services[s.Spec.Name]; !isOfStack {
+			others = append(others, &plan.have.all[i].Spec)
+		}
+	}
+
+	before, after = plan.guardedSites()
+	before.Inherits, after.Inherits = true, true
+	return before.With(others...), after.With(others...)
+}
+
+// noteClosedPaths names the paths that inherit a new guard from the deploy, because one may be a webhook.
+func (plan *stackPlan) noteClosedPaths(ctx context.Context) error {
+	closed := siteguard.Closings(plan.swarmSites())
+	if closed == nil {
+		return nil
+	}
+
+	level, err := ownapi.New(plan.node).Level(ctx)
+	if err != nil || !feature.InheritedGuards.At(level) {
+		return err
+	}
+
+	fmt.Fprintf(plan.p.Err, "note: this deploy closes %s; to keep a path open, give it the option public\n",
+		strings.Join(closed, ", "))
+	return nil
+}
+
+// addsGuards reports whether the deploy gives a URL a guard that an undo keeps.
+func (plan *stackPlan) addsGuards() bool {
+	before, after := plan.swarmSites()
+	return siteguard.Losses(after, before, siteguard.Rollback) != nil
+}
+
 // listedSites returns ownapi.DryRunRequest.Sites. It is nil if the stack has no sites, and gets none.
 func (plan *stackPlan) listedSites() map[string]string {
 	if before, after := plan.sites(); len(before)+len(after) == 0 {
@@ -92,7 +133,57 @@ func (plan *stackPlan) guardErrors(refused []ownapi.Refusal) (errs []error) {
 		if s := plan.service(r.Service); s != nil {
 			place = refusalPlace(s, r)
 		}
-		errs = append(errs, errors.New(place+r.Message))
+		errs = append(errs, errors.New(place+plan.guardMessage(r)))
 	}
 	return errs
+}
+
+// guardMessage returns the message of a refusal. If its service is in the files but not in this deploy, the remedy is
+// to deploy it too, and the files may have the right site already.
+func (plan *stackPlan) guardMessage(r ownapi.Refusal) string {
+	i := slices.IndexFunc(plan.o.leftOut, func(s compose.Service) bool { return s.Spec.Name == r.Service })
+	if i < 0 {
+		return r.Message
+	}
+
+	s := &plan.o.leftOut[i]
+	remedy := "add " + s.Key + " to the services that you deploy"
+	before, after := plan.swarmSites()
+	isRefused := func(l siteguard.Loss) bool { return l.Now.Route() == r.Route }
+	if slices.ContainsFunc(siteguard.Losses(before, after.With(&s.Spec), siteguard.Request), isRefused) {
+		return r.Message + "; then " + remedy
+	}
+
+	cause, _, _ := strings.Cut(r.Message, ": ")
+	return cause + ": " + remedy
+}
+
+// checkRemoval refuses to remove a stack if a URL of another one would lose a guard. The leader would refuse only the
+// service that has the guard, when others are gone.
+func checkRemoval(ctx context.Context, node *client.Client, name string) error {
+	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(name)})
+	if err != nil {
+		return err
+	}
+
+	request := ownapi.DryRunRequest{Stack: name, Sites: map[string]string{}}
+	hasGuards := false
+	for _, s := range services {
+		request.Changes = append(request.Changes, ownapi.Change{Do: deploy.Remove, Kind: deploy.KindService, ID: s.ID})
+		hasGuards = hasGuards || slices.ContainsFunc(state.SitesOf(s.Spec.Labels), siteguard.IsGuarded)
+	}
+	if !hasGuards {
+		return nil
+	}
+
+	answer, err := ownapi.New(node).DryRun(ctx, request)
+	if err != nil || len(answer.RefusedSites) == 0 {
+		return err
+	}
+
+	var errs []error
+	for _, r := range answer.RefusedSites {
+		errs = append(errs, errors.New(r.Message))
+	}
+	return errors.Join(append(errs, errors.New("nothing was removed"))...)
 }

@@ -47,6 +47,11 @@ func (o *Options) keepChosen(stack *compose.Stack) {
 	if o.chosen == nil {
 		return
 	}
+	for _, s := range stack.Services {
+		if o.leavesOut(&s) {
+			o.leftOut = append(o.leftOut, s)
+		}
+	}
 	stack.Services = slices.DeleteFunc(stack.Services, func(s compose.Service) bool { return o.leavesOut(&s) })
 	used := map[string]bool{}
 	for i := range stack.Services {

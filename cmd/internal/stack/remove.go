@@ -68,6 +68,10 @@ func removeCommand(p *command.Program) *cli.Command {
 }
 
 func removeStack(ctx context.Context, p *command.Program, node *client.Client, name string, o removeOptions) error {
+	if err := checkRemoval(ctx, node, name); err != nil {
+		return err
+	}
+
 	volumes := &volumeRemoval{}
 	if o.volumes {
 		var err error

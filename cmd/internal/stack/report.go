@@ -57,8 +57,11 @@ func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 	case f.NotUndone == "" && p.Phase != state.PhaseEnded:
 		return []string{"The leader is undoing the deploy: see `meshswarm stack history " + stack + "`."}
 	case f.NotUndone == "" && len(p.Stayed) == 0:
-		return []string{"The services have their earlier specs again; what hooks and tasks have written stays. " +
-			"Correct the cause, and " + again + "."}
+		restored := "The services have their earlier specs again"
+		if plan.addsGuards() {
+			restored += ", but their sites keep the guards that they have got"
+		}
+		return []string{restored + "; what hooks and tasks have written stays. Correct the cause, and " + again + "."}
 	case f.NotUndone == "":
 		return []string{"Correct the cause, and " + again + ". `meshswarm stack rollback --dry-run " + stack +
 			"` shows what a rollback could still restore."}

@@ -226,6 +226,8 @@ type Options struct {
 	// only names the services to deploy, or none for all. chosen has their keys, with those of their dependencies.
 	only   []string
 	chosen map[string]bool
+	// leftOut are the other services of the files.
+	leftOut []compose.Service
 }
 
 func (o *Options) sourceFlags() []cli.Flag {

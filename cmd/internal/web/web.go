@@ -152,11 +152,15 @@ func (r *siteRow) Rate() string {
 	return ""
 }
 
-// Guards are the options allow, auth and auth-url that apply. One that comes from a site above names that site.
+// Guards are the options allow, auth and auth-url that apply. One that comes from a site above names that site. It
+// also has the option public, and the clients to which a private domain limits the site.
 func (r *siteRow) Guards() string {
 	var all []string
 	for _, option := range slices.Sorted(maps.Keys(r.s.Guards)) {
-		if from := r.s.Guards[option]; from != r.s.Route {
+		switch from := r.s.Guards[option]; {
+		case option == "private", option == "local":
+			option += " clients only"
+		case from != r.s.Route:
 			option += " (" + from + ")"
 		}
 		all = append(all, option)
