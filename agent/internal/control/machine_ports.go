@@ -56,7 +56,11 @@ func (b *Backend) nextMachineRule(v state.View, s, old *state.Service, rollback 
 	rule := old.Machine
 	goesBack := rollback || (b.action != nil && b.action.Undoes)
 	switch {
-	case !feature.ClosedMachines.At(v.Level()), s.SpecVersion == old.SpecVersion:
+	case !feature.ClosedMachines.At(v.Level()):
+	case s.SpecVersion == old.SpecVersion:
+		if rule.ClosedFrom == 0 && !b.mayStayOpen(&s.Spec, &old.Spec) {
+			rule.ClosedFrom = state.ClosedForAll // no new task will come that could be closed
+		}
 	case goesBack:
 		rule = rule.RolledBack(old.SpecVersion)
 	case rule.ClosedFrom == 0 && !onlyRestarts(s, old) && !b.leavesOpen(s, old):

@@ -155,6 +155,10 @@ func TestNextMachineRule(t *testing.T) {
 		}
 	}
 
+	rule := deployer.nextMachineRule(swarmAt(state.Level), service(both), service(a), false)
+	if rule.ClosedFrom != state.ClosedForAll || !slices.Equal(rule.Approved, []string{a}) {
+		t.Errorf("a deployer's entry for a service from 0.6 gives %+v, want it closed without that entry", rule)
+	}
 	if rule := deployer.newMachineRule(swarmAt(state.Level), service(a)); rule.ClosedFrom == 0 || rule.Approved != nil {
 		t.Errorf("a deployer's new service has %+v, want it closed without an entry", rule)
 	}
