@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/siteguard"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -152,3 +153,14 @@ func (b *board) keptAsHistory(t *state.Task) bool {
 
 // defaultHistory is how many tasks a place keeps, including the current one (Swarm's default).
 const defaultHistory = 5
+
+// sites returns the sites of all services. Unlike the view, they include the rollbacks of the present pass.
+func (b *board) sites() siteguard.Swarm {
+	var specs []*swarm.ServiceSpec
+	for _, s := range b.services {
+		if !s.removed() {
+			specs = append(specs, &s.service.Spec)
+		}
+	}
+	return siteguard.Of(b.view).With(specs...)
+}

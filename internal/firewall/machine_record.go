@@ -28,8 +28,8 @@ func (f *Filter) RecordMachine(protocol string, d Destination, verdict MachineVe
 
 	isStandalone := f.service == ""
 	if isStandalone && verdict == MachineRefused && !f.hasLogged.Swap(true) {
-		f.firewall.log.Warn("a standalone container was refused a port of its own machine: if it needs that, create it "+
-			"with --add-host "+egresslist.MachineHost, "task", f.task, "port", r.Port, "protocol", protocol)
+		f.firewall.log.Warn("a standalone container was refused a port of its own machine: if it needs that, "+
+			"create it with --add-host "+egresslist.MachineHost, "task", f.task, "port", r.Port, "protocol", protocol)
 	}
 }
 

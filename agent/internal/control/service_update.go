@@ -49,19 +49,14 @@ func (b *Backend) UpdateService(
 	}
 	out := swarm.ServiceUpdateResponse{Warnings: warnings(digestWarning)}
 	rollback := opts.Rollback == rollbackPrevious
-	if rollback {
-		b = new(*b)
-		b.guardChange = siteguard.Rollback
-	}
 	if queryRegistry && !rollback {
 		pinWarning := b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts)))
 		out.Warnings = append(out.Warnings, warnings(pinWarning)...)
 	}
 	out.Warnings = append(out.Warnings, validate.Warnings(&spec)...)
-	if !rollback {
-		if b, err = b.sparingPorts(id, spec); err != nil {
-			return nil, err
-		}
+
+	if b, err = b.forUpdate(id, spec, rollback); err != nil {
+		return nil, err
 	}
 	var changeWarnings []string
 	err = change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
@@ -105,6 +100,17 @@ func (b *Backend) UpdateService(
 	}
 	out.Warnings = append(out.Warnings, changeWarnings...)
 	return &out, nil
+}
+
+// forUpdate returns the Backend with the rules for one update or rollback.
+func (b *Backend) forUpdate(id string, spec swarm.ServiceSpec, rollback bool) (*Backend, error) {
+	if !rollback {
+		return b.sparingPorts(id, spec)
+	}
+
+	own := *b
+	own.guardChange = siteguard.Rollback
+	return &own, nil
 }
 
 // updateWarnings returns what the user should know about a valid change of a service from old to s.

@@ -46,7 +46,8 @@ func TestDataOfBindMounts(t *testing.T) {
 				t.Errorf("got\n%s\nwant %q", got, c.want)
 			}
 
-			d.services = "a: {image: i, deploy: {labels: [meshswarm-stack.replace-volume=/d]}, volumes: [" + c.now + "]}"
+			d.services = "a: {image: i, deploy: {labels: [meshswarm-stack.replace-volume=/d]}, " +
+				"volumes: [" + c.now + "]}"
 			if _, got := d.run(t, deployed); strings.Contains(got, "has its data") {
 				t.Errorf("with the label, got\n%s", got)
 			}

@@ -112,7 +112,7 @@ func TestOtherFields(t *testing.T) {
 		{ownapi.OneOffSpec{}, `Command Entrypoint Image User WorkingDir Environment TTY Timeout`},
 		{container.ExecOptions{}, `User Privileged Tty ConsoleSize AttachStdin AttachStderr AttachStdout DetachKeys Env
 			WorkingDir Cmd Detach`},
-		{ownapi.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial`},
+		{ownapi.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial ClosesPorts`},
 		{state.NodeCheck{}, `Paths Tasks Images Volumes Devices`}, // agent/api drops Devices
 		{state.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
 			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate Public`},

@@ -22,14 +22,3 @@ func (u *updater) keepGuards(present *state.Service, previous *swarm.ServiceSpec
 		u.draft.put(u.b.cluster.Clone())
 	}
 }
-
-// sites returns the sites of all services. Unlike the view, they include the rollbacks of the present pass.
-func (b *board) sites() siteguard.Swarm {
-	var specs []*swarm.ServiceSpec
-	for _, s := range b.services {
-		if !s.removed() {
-			specs = append(specs, &s.service.Spec)
-		}
-	}
-	return siteguard.Of(b.view).With(specs...)
-}
