@@ -122,19 +122,25 @@ func (m *Map) wouldStartEmpty(r *Spec, t *state.Task, s *state.VolumeSet) bool {
 
 	// In a running swarm, a volume ties its task by itself, for as long as its service says.
 	service := m.services[t.ServiceID]
-	if !hasSnapshot || service == nil || !state.RunsOnce(service) {
-		return false
-	}
-	if !state.TiedByDirectories(service) || !waitsForever(service) {
+	if !hasSnapshot || service == nil || !waitsForever(service) {
 		return false
 	}
 
-	c := service.Spec.TaskTemplate.ContainerSpec
-	return slices.ContainsFunc(state.Binds(c), func(bind mount.Mount) bool {
+	return slices.ContainsFunc(state.Binds(service.Spec.TaskTemplate.ContainerSpec), func(bind mount.Mount) bool {
 		member, _ := s.MemberAt(bind.Source)
-		isCache := state.DataPath{Kind: state.PathDirectory, Path: bind.Source}.IsCacheFor(c)
-		return member != "" && !bind.ReadOnly && !isCache && !m.anyNodeHas(bind.Source)
+		return member != "" && dependsOn(service, bind) && !m.anyNodeHas(bind.Source)
 	})
+}
+
+// dependsOn reports whether a service cannot do with an empty directory at one of its bind mounts.
+func dependsOn(service *state.Service, bind mount.Mount) bool {
+	if bind.ReadOnly { // nodes look for the path only with this habit
+		return state.HabitBinds.In(service.Spec.Labels)
+	}
+
+	directory := state.DataPath{Kind: state.PathDirectory, Path: bind.Source}
+	isCache := directory.IsCacheFor(service.Spec.TaskTemplate.ContainerSpec)
+	return state.RunsOnce(service) && state.TiedByDirectories(service) && !isCache
 }
 
 // isRecovering reports whether a lost set was lost with its swarm, and so may belong on any new node.
