@@ -48,6 +48,7 @@ func findSocket(local, remote *net.TCPAddr) (*socket, error) {
 		return nil, err
 	}
 
+	//lint:ignore SA1019 netlink needs the module tcp_diag, which a locked-down machine may lack
 	for _, read := range []func() (procfs.NetTCP, error){proc.NetTCP, proc.NetTCP6} {
 		table, err := read()
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a kernel may lack IPv6
