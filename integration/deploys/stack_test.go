@@ -103,8 +103,8 @@ func testHooksAndHistory(t *testing.T, l *lab.Lab) {
 	expect(t, l, "rotated", "secret rotate s_key -", 0)
 	expect(t, l, "", "stack history s", 0, "\n3 ", "succeeded", "\n2 ", "failed", "pre_start", "\n1 ", "succeeded")
 	expect(t, l, "", "stack rollback s 2", 1, "its hooks may not have run")
-	expect(t, l, "", "stack rollback --dry-run s", 0, "to deploy 1", "keeps secret s_key", "update  service  s_web",
-		"was taken before the pre_start hooks of s_web", "shop.test keeps auth", "Nothing was changed")
+	expect(t, l, "", "stack rollback --dry-run s", 0, "to deploy 1", "keeps secret s_key", "shop.test keeps auth",
+		"update  service  s_web", "was taken before the pre_start hooks of s_web", "Nothing was changed")
 	versions("3")
 
 	expect(t, l, "", "stack rollback --quiet s", 0)
