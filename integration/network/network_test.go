@@ -228,7 +228,7 @@ func TestNetwork(t *testing.T) {
 			t.Errorf("to the machine, without an extra host: %s", got)
 		}
 		lab.Eventually(t, time.Minute, "the refusal with its remedy", func() error {
-			if out := l.On(t, 1, "service", "explain", "c"); !strings.Contains(out, egresslist.MachineLine) {
+			if out := l.On(t, 1, "service", "explain", "c"); !strings.Contains(out, egresslist.MachineHost) {
 				return errors.New(out)
 			}
 			return nil
