@@ -7,7 +7,7 @@ VERSION := $(RELEASE)$(and $(filter %-dev,$(RELEASE)),$(COMMIT),+$(COMMIT))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
-MODULES := . dist integration/bench sched/swarmkitbench
+MODULES := . tools/dist integration/bench sched/swarmkitbench
 
 # The compiler is faster if it collects garbage only at a limit. -toolexec keeps that from the tests, and does not affect
 # the build cache. Go runs a compiler on each processor, so machines with more than four keep the frugal default.
@@ -78,10 +78,10 @@ ARCHS ?= amd64 arm64
 LAPTOPS ?= darwin/arm64 darwin/amd64 windows/amd64
 
 dist:
-	cd dist && CGO_ENABLED=0 go run -trimpath . -version $(VERSION) -laptops '$(LAPTOPS)' $(if $(KEY),-key $(abspath $(KEY))) $(ARCHS)
+	cd tools/dist && CGO_ENABLED=0 go run -trimpath . -version $(VERSION) -laptops '$(LAPTOPS)' $(if $(KEY),-key $(abspath $(KEY))) $(ARCHS)
 
 images:
-	go run ./integration/images/load
+	go run ./integration/internal/images/load
 
 engine: build
 	scripts/engine.sh start
@@ -119,7 +119,7 @@ FAULTS ?= 100
 SEED ?= 1
 
 chaos: build
-	scripts/setup.sh && go run ./integration/images/load
+	scripts/setup.sh && go run ./integration/internal/images/load
 	$(ON_DOCKER) CGO_ENABLED=0 go test ./integration/chaos -run . -count 1 -timeout 0 -v -args -faults $(FAULTS) -seed $(SEED)
 
 lint:
@@ -130,11 +130,11 @@ lint:
 
 # AUDIT='-db URL' names another database.
 audit:
-	@CGO_ENABLED=0 go run ./internal/house/advisories '$(MODULES)' go run $(GOVULNCHECK) $(AUDIT)
+	@CGO_ENABLED=0 go run ./tools/advisories '$(MODULES)' go run $(GOVULNCHECK) $(AUDIT)
 
 # Every change at every step, and steps back; the tests do a shorter round.
 upgrade: build
-	scripts/setup.sh && go run ./integration/images/load && scripts/released.sh >/dev/null
+	scripts/setup.sh && go run ./integration/internal/images/load && scripts/released.sh >/dev/null
 	$(ON_DOCKER) CGO_ENABLED=0 go test ./integration/upgrade -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
 
 vm:
@@ -174,13 +174,13 @@ bench-managers: build
 ROUNDS ?= 7
 
 bench-engines: build
-	go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load nginx postgres probe redis)
+	go run ./integration/internal/images/load $(patsubst %,meshswarm-example/%:1,load nginx postgres probe redis)
 	CGO_ENABLED=0 go test ./integration/engines -run - -bench Engines -benchtime $(ROUNDS)x -timeout 60m -v \
 		-args -results docs/reference/measurements.md
 
 bench-builds: build
 	scripts/setup.sh && scripts/tools.sh && sh integration/builds/testdata/debian.sh bin/images/debian
-	scripts/tools.sh docker-compose && go run ./integration/images/load -make meshswarm-example/shell:1
+	scripts/tools.sh docker-compose && go run ./integration/internal/images/load -make meshswarm-example/shell:1
 	CGO_ENABLED=0 go test ./integration/builds -run - -bench 'Builds|Edit' -benchtime 1x -timeout 40m -v -args $(BENCH)
 
 bench-logs: engine
@@ -188,23 +188,23 @@ bench-logs: engine
 		go test ./integration/services -run - -bench Logs -benchtime 1x -timeout 60m -v -args $(BENCH)
 
 bench-relay: build
-	scripts/setup.sh && scripts/tools.sh && go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load probe)
+	scripts/setup.sh && scripts/tools.sh && go run ./integration/internal/images/load $(patsubst %,meshswarm-example/%:1,load probe)
 	CGO_ENABLED=0 go test ./integration/firewalls -run - -bench Relay -benchtime 1x -timeout 30m -v \
 		-args -results docs/reference/measurements.md
 
 bench-sites: build
 	scripts/tools.sh wrk:wrk h2load:nghttp2-client nginx:nginx knotd:knot
 	[ -x bin/proxies/bin/traefik ] || ! command -v micromamba >/dev/null || micromamba create -y -p $(CURDIR)/bin/proxies -c conda-forge traefik caddy
-	go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,nginx probe site tools)
+	go run ./integration/internal/images/load $(patsubst %,meshswarm-example/%:1,nginx probe site tools)
 	PATH="$(CURDIR)/bin/proxies/bin:$$PATH" CGO_ENABLED=0 go test ./integration/traffic -run - -bench Sites \
 		-benchtime 5x -timeout 45m -v -args -results docs/reference/measurements.md
 
 bench-memory: build
-	go run ./integration/images/load meshswarm-example/site:1
+	go run ./integration/internal/images/load meshswarm-example/site:1
 	CGO_ENABLED=0 go test ./integration/traffic -run - -bench 'SlowDownloads|Overload|IdleClients' -benchtime 1x -timeout 40m -v
 
 bench-overload: build
-	go run ./integration/images/load -make meshswarm-example/tools:1
+	go run ./integration/internal/images/load -make meshswarm-example/tools:1
 	CGO_ENABLED=0 go test -p 1 ./integration/managers ./integration/nodes -run - -benchtime 1x -timeout 30m \
 		-bench 'StalledLeader|SlowDisks|KilledNode|ThrottledNodes'
 

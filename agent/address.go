@@ -9,10 +9,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/internal/node/host"
-	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/leave"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // The advertised address is looked up again every lookupEvery, and every lookupLost while the node has lost its

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/meshswarm/meshswarm/agent/cfssl"
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/agent/internal/control"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
+	"github.com/meshswarm/meshswarm/secrets/cfssl"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // authority is the swarm's CA as this node's manager uses it, with its own key or at an external server

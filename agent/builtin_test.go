@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 )
 
 // A node stays with the engine of its last start, whoever named it, until a start names another.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/raft/state"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // attachTimeout is how long a container waits to be connected to its networks. The value is Swarm's.

@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 )
 
 // doctorTimeout is longer than the checks of `meshswarm doctor` may take.

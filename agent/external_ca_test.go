@@ -9,14 +9,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/cfssl"
-	"github.com/meshswarm/meshswarm/agent/cfssl/cfssltest"
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/secrets/cfssl"
+	"github.com/meshswarm/meshswarm/secrets/cfssl/cfssltest"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // newCluster is the object of a swarm with this authority.

@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/cfssl"
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/discovery"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/agent/manager/discovery"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/secrets/cfssl"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // lostManager is a manager that does not run yet, with the state of a swarm in which there is also node "other" at

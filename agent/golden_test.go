@@ -7,15 +7,16 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/image"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/integration/goldentest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
+	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/secrets/sealedfile"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // The data directories of released versions can be read, and the messages between their nodes keep their meaning. The
@@ -26,7 +27,7 @@ func TestGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	goldentest.Check(t, "node.json", goldentest.JSON[config.Stored]())
-	// raft/state has all of them
+	// state has all of them
 	assignments := state.Assignments{Nodes: map[string]state.AssignedNode{"n": {ID: "n", Hostname: "h"}}}
 	goldentest.CheckValue(t, "assignments", sealed(t, "assignments",
 		func(a state.Assignments, dir string) error { return datadir.AssignmentsSaver(dir, seal)(a) },
@@ -53,9 +54,9 @@ func TestGolden(t *testing.T) {
 
 	proxy := rpc.HTTPProxy{URL: "http://me:secret@proxy.example:3128", Without: "10.0.0.0/8"}
 	goldentest.CheckValue(t, datadir.HTTPProxy, sealed(t, datadir.HTTPProxy,
-		func(p rpc.HTTPProxy, dir string) error { return datadir.SaveSealed(dir, datadir.HTTPProxy, seal, p) },
+		func(p rpc.HTTPProxy, dir string) error { return sealedfile.Save(dir, datadir.HTTPProxy, seal, p) },
 		func(dir string) (rpc.HTTPProxy, error) {
-			return datadir.LoadSealed[rpc.HTTPProxy](dir, datadir.HTTPProxy, seal)
+			return sealedfile.Load[rpc.HTTPProxy](dir, datadir.HTTPProxy, seal)
 		},
 	), proxy)
 

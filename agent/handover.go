@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
-	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/handover"
+	"github.com/meshswarm/meshswarm/agent/volume/lease"
+	"github.com/meshswarm/meshswarm/netstack/sandbox"
 )
 
 // The old agent's side of an upgrade; takeover.go has the new one's. They exchange three messages:

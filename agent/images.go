@@ -10,16 +10,16 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/image"
-	"github.com/meshswarm/meshswarm/agent/internal/control"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	api "github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
+	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // imageUpkeep maintains the engine's images according to the swarm's store. On every node it removes unused images. On

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/image"
-	"github.com/meshswarm/meshswarm/agent/internal/control"
-	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
-	"github.com/meshswarm/meshswarm/raft/state"
+	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
+	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/state"
+	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // findTime limits how long a backup waits for the managers to say which images some tags mean.

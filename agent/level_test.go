@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A program that is too old for a node's data ends before it changes any of it.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/docker/docker/errdefs"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/raft"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // onLoss is what a forced new cluster does if the state is damaged, and changes cannot be read.

@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/discovery"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/agent/manager/discovery"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 )

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/internal/node/host"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // managerDialer opens connections to managers' control ports.

@@ -8,15 +8,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/agent/internal/control"
-	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
-	"github.com/meshswarm/meshswarm/agent/internal/control/notify"
+	api "github.com/meshswarm/meshswarm/agent/apiserver"
+	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/agent/stats"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/manager/notify"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/handover"
+	"github.com/meshswarm/meshswarm/agent/node/stats"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // roleLook is how often a node checks whether its manager has started or stopped.

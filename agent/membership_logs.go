@@ -5,10 +5,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/internal/logstore"
-	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/logs/logstore"
+	"github.com/meshswarm/meshswarm/agent/logs/tasklog"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // newTaskLogs constructs what keeps and searches the logs of the node's tasks.

@@ -7,16 +7,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/net/http/httpproxy"
 
-	"github.com/meshswarm/meshswarm/agent/cfssl"
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
-	"github.com/meshswarm/meshswarm/agent/internal/control/notify"
-	"github.com/meshswarm/meshswarm/agent/internal/migrate"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/agent/secretdriver"
+	"github.com/meshswarm/meshswarm/agent/manager/notify"
+	"github.com/meshswarm/meshswarm/agent/migrate"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/secrets/cfssl"
+	"github.com/meshswarm/meshswarm/secrets/secretdriver"
 )
 
 // newSupervisor constructs what runs a manager while this node is one.

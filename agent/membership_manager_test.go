@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 )
 
 // Every release has stored the default of 1 s among the flags. It must adapt nevertheless.

@@ -5,19 +5,19 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/discovery"
-	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
-	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
-	"github.com/meshswarm/meshswarm/agent/internal/web/requestlog"
+	"github.com/meshswarm/meshswarm/agent/manager/discovery"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/lib/proxyurl"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
+	"github.com/meshswarm/meshswarm/agent/site/cert"
+	"github.com/meshswarm/meshswarm/agent/site/requestlog"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/engine"
+	proxyurl "github.com/meshswarm/meshswarm/internal/proxyenv"
 	"github.com/meshswarm/meshswarm/mesh/relay"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // buildClient constructs the client for calls to managers.
@@ -26,7 +26,7 @@ func (m *membership) buildClient() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := proxyurl.Check(proxy.URL); err != nil { // versions before 0.6 have stored any value
+	if err := proxyurl.CheckURL(proxy.URL); err != nil { // versions before 0.6 have stored any value
 		m.settings.Logger.Warn("the node does not use its stored HTTPS_PROXY", "err", err)
 		proxy = rpc.HTTPProxy{}
 	}

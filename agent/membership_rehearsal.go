@@ -5,13 +5,13 @@ import (
 	"net"
 	"os"
 
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
-	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
-	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
-	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
-	"github.com/meshswarm/meshswarm/agent/internal/volume/scratch"
-	"github.com/meshswarm/meshswarm/internal/rehearsal"
+	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/scratch"
+	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/node/facts"
+	"github.com/meshswarm/meshswarm/agent/volume/disk"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/internal/usage"
 )
 
 // newScratch constructs what starts databases on this node for `backup --verify`.

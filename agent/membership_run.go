@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 )
 
 // run runs all parts until ctx ends or one of them fails. If ctx ends with dataplane.ErrHandover, the membership is

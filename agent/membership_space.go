@@ -3,12 +3,12 @@ package agent
 import (
 	"path/filepath"
 
-	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
-	"github.com/meshswarm/meshswarm/agent/internal/node/space"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	space "github.com/meshswarm/meshswarm/agent/node/diskspace"
+	"github.com/meshswarm/meshswarm/agent/node/facts"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
 )
 
 // newSpaceKeeper constructs what keeps room on the node's disks.

@@ -6,13 +6,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
-	"github.com/meshswarm/meshswarm/agent/internal/volume"
-	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
-	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
+	"github.com/meshswarm/meshswarm/agent/volume"
+	"github.com/meshswarm/meshswarm/agent/volume/disk"
+	"github.com/meshswarm/meshswarm/agent/volume/lease"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // buildVolumes constructs what reads and writes the files of volumes, and the node's part in copies, moves and

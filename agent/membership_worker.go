@@ -6,19 +6,19 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/csi"
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/image"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
-	"github.com/meshswarm/meshswarm/agent/internal/node/orphans"
-	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/orphans"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/agent/volume/csi"
+	task "github.com/meshswarm/meshswarm/agent/worker"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/engine"
+	"github.com/meshswarm/meshswarm/state"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // buildExecutor constructs what gives tasks their images, volumes and containers.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	nodevolume "github.com/meshswarm/meshswarm/agent/internal/volume"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	nodevolume "github.com/meshswarm/meshswarm/agent/volume"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // tellTime is how long the removal of a volume on the socket waits for the leader.

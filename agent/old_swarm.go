@@ -9,12 +9,12 @@ import (
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/internal/migrate"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/migrate"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A node never takes part in a running swarm that is below state.Oldest. Old leaders would admit it, so it refuses them

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/raft"
 )
 

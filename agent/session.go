@@ -8,18 +8,18 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/site/cert"
+	task "github.com/meshswarm/meshswarm/agent/worker"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/mesh/relay"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // leaderSession is the node's session with the leader. It passes on what the session learns besides assignments: that

@@ -11,14 +11,14 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/agent/csi"
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	nodevolume "github.com/meshswarm/meshswarm/agent/internal/volume"
-	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/stackvolume"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	nodevolume "github.com/meshswarm/meshswarm/agent/volume"
+	"github.com/meshswarm/meshswarm/agent/volume/csi"
+	task "github.com/meshswarm/meshswarm/agent/worker"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/state"
+	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // sessionHandler handles what the leader sends in a session: dispatch.Handler.
@@ -63,7 +63,7 @@ func (h sessionHandler) Volumes(
 		labels := labelFilter(req.Filters)
 		out.Volumes, out.Reclaimed, err = h.volumes.PruneVolumes(ctx, req.All, req.Keep,
 			func(v *volume.Volume) bool { return matchLabels(labels, v.Labels) })
-	case stackvolume.List, stackvolume.Discard, stackvolume.DropUnchanged:
+	case stackvolume.VolumesListStack, stackvolume.VolumesDiscard, stackvolume.VolumesDropUnchanged:
 		out, err = h.volumes.StackVolumes(ctx, req)
 	case state.VolumesRelease:
 		out.Users, err = h.clusterVolumes.Release(ctx, req.Name)

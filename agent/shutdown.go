@@ -14,11 +14,11 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
-	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/leave"
+	"github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // restartFile, in the engine's directory, lists the containers with a restart policy that were stopped for a shutdown.

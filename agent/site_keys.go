@@ -6,9 +6,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
-	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
+	"github.com/meshswarm/meshswarm/agent/site/cert"
 )
 
 // runKeyring keeps the keys of the sites' certificates up to date, until ctx ends. It also serves the TLS connections

@@ -13,12 +13,12 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/net/http/httpproxy"
 
-	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/internal/firewall"
-	"github.com/meshswarm/meshswarm/internal/lib/buildproxy"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/engine"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
 // stackBuilder builds the images of deployers. If the node's tasks run in Docker or Podman (outer), it runs a built-in
@@ -129,9 +129,9 @@ func (s *stackBuilder) useProxy(url, without string) {
 }
 
 // ProxyForEngine returns the node's proxy for the builds of Docker or Podman; the API asks for it.
-func (s *stackBuilder) ProxyForEngine() buildproxy.Proxy {
+func (s *stackBuilder) ProxyForEngine() buildproxy.BuildProxy {
 	if s.outerIsBuiltin {
-		return buildproxy.Proxy{}
+		return buildproxy.BuildProxy{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +139,7 @@ func (s *stackBuilder) ProxyForEngine() buildproxy.Proxy {
 	if s.proxy.HTTPSProxy != "" {
 		config.HTTPSProxy, config.NoProxy = s.proxy.HTTPSProxy, s.proxy.NoProxy
 	}
-	return buildproxy.New(config)
+	return buildproxy.NewBuildProxy(config)
 }
 
 // run ends the engine when ctx ends. If there is a cache, it starts the engine after an hour, so that old entries

@@ -7,15 +7,15 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/internal/control"
-	"github.com/meshswarm/meshswarm/agent/internal/logstore"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
-	"github.com/meshswarm/meshswarm/agent/stats"
-	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/logs/logstore"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/facts"
+	"github.com/meshswarm/meshswarm/agent/node/stats"
+	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/netstack"
 )
 

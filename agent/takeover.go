@@ -10,14 +10,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/parent"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/portrange"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/handover"
+	"github.com/meshswarm/meshswarm/agent/node/parent"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
 const (

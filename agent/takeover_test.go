@@ -9,12 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/agent/parent"
-	"github.com/meshswarm/meshswarm/agent/program"
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	program "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/handover"
+	"github.com/meshswarm/meshswarm/agent/node/parent"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A new agent is measured against the old one, so a node that had a problem before can be upgraded.

@@ -10,12 +10,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
-	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/agent/stats"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/stats"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
+	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/netstack/sandbox"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // dialNodeTimeout limits the dial of another node's task proxy.

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestManagersOnly(t *testing.T) {

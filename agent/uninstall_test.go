@@ -3,8 +3,8 @@ package agent
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestReadLastMembership(t *testing.T) {

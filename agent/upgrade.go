@@ -14,14 +14,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
-	"github.com/meshswarm/meshswarm/agent/parent"
-	"github.com/meshswarm/meshswarm/agent/program"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	program "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/handover"
+	"github.com/meshswarm/meshswarm/agent/node/listen"
+	"github.com/meshswarm/meshswarm/agent/node/parent"
+	"github.com/meshswarm/meshswarm/engine"
 )
 
 // reloadTimeout is how long a new agent may take to become healthy after SIGUSR2. It is long, because a signal cannot

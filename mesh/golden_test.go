@@ -3,7 +3,7 @@ package mesh
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 )
 
 // TestGolden: nodes know each other by the text of their keys.

@@ -8,8 +8,8 @@ import (
 
 	"golang.zx2c4.com/wireguard/tai64n"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (

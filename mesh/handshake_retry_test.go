@@ -8,7 +8,7 @@ import (
 
 	wg "golang.zx2c4.com/wireguard/device"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 // TestSessionAfterLostInitiations: the first initiation is lost when two nodes learn of each other at different

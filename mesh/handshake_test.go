@@ -15,7 +15,7 @@ import (
 	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tai64n"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
 

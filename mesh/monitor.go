@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh/device"
 )
 

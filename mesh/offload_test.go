@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestW3SegmentationDamages: the self-test passes on a kernel that splits datagrams correctly, and fails on one that

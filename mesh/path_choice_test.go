@@ -10,7 +10,7 @@ import (
 
 	wg "golang.zx2c4.com/wireguard/device"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
 

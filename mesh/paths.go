@@ -13,7 +13,7 @@ import (
 	"golang.zx2c4.com/wireguard/conn"
 	wg "golang.zx2c4.com/wireguard/device"
 
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh/device"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 )

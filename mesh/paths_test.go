@@ -13,7 +13,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 )

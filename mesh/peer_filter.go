@@ -8,7 +8,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/tun"
 
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh/device"
 )
 

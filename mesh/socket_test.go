@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 func openBind(t *testing.T, addr string) (*bind, []conn.ReceiveFunc, conn.Endpoint) {

@@ -9,10 +9,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/firewall"
-	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
-	"github.com/meshswarm/meshswarm/internal/lib/publicip"
+	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/dns"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
 // The limits for queries that are being forwarded or wait to be: for one task, and for all tasks at a network's
@@ -202,7 +202,7 @@ func (v *dnsView) LacksIPv4() bool { return v.proxy.uplink.isIPv6Only() }
 
 // Reaches implements routedView of package dns.
 func (v *dnsView) Reaches(a netip.Addr) bool {
-	translated := len(v.proxy.uplink.nat64()) > 0 && publicip.Is(a)
+	translated := len(v.proxy.uplink.nat64()) > 0 && publicip.IsPublic(a)
 	return translated || v.proxy.tables().networkOf(a) != nil || ipv6only.HasRoute(a)
 }
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/firewall"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
 // BenchmarkEgressList measures tasks with and without a list in turn, and reports how much more processor time a list

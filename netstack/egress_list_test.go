@@ -17,10 +17,10 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/firewall"
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/netstack/dns/dnstest"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 func egressList(value string) *egresslist.List {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/firewall"
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
 // What the threat model says about a task and its own machine.

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 func notAvailable(to net.Addr) error {

@@ -12,9 +12,9 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 
-	"github.com/meshswarm/meshswarm/internal/firewall"
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
-	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/budget"
+	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
 // handleTCP handles the segments that belong to no connection of the stack. It passes a permitted SYN to the forwarder,

@@ -9,9 +9,9 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
-	"github.com/meshswarm/meshswarm/internal/firewall"
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/dns"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
 // maxUDPPeers is how many of its most recent destinations a task's socket is guaranteed to accept answers from.

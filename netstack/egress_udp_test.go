@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // fakePackets is a socket to a fakeEgress, whose servers really have addresses of this host.

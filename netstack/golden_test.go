@@ -9,7 +9,7 @@ import (
 
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 )
 
 // Nodes with released versions exchange clients of published ports.

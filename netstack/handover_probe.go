@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 	"github.com/meshswarm/meshswarm/netstack/packet"
+	"github.com/meshswarm/meshswarm/netstack/tasksocket"
 )
 
 // A linkProbe tells a process that has handed over whether a task's link passes packets.

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
+	"github.com/meshswarm/meshswarm/internal/tcpconn"
 )
 
 // hostConn is a TCP connection of the host's kernel.

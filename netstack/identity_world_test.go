@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 )
 

@@ -13,9 +13,9 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/seqnum"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
-	"github.com/meshswarm/meshswarm/netstack/internal/congestion"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/tcpconn"
+	"github.com/meshswarm/meshswarm/netstack/congestion"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // wrapped stands for the layers of a site's connections.

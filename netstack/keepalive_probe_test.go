@@ -10,8 +10,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // splicedEnds are the two ends of a connection that a node has spliced.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
-	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
+	"github.com/meshswarm/meshswarm/netstack/tasksocket"
 )
 
 // firstHandshakeWait is how long the first SYN of a kernel socket may stay unanswered. The time doubles with each

@@ -11,11 +11,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/firewall"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/packet"
+	"github.com/meshswarm/meshswarm/netstack/tasksocket"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Kind is the kind of a link's file.

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // nowhere is an address that no host has (RFC 5737).

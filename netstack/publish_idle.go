@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // acceptPause is the wait after an error of a listener or socket, such as an accept without a free descriptor.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 func (k portKey) String() string { return k.protocol + "/" + strconv.Itoa(int(k.port)) }

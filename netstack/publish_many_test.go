@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // A thousand published ports need little memory, and no goroutines. If the process cannot open more files, the other

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // The first data of a client goes to the other node before that has answered. Exactly one task gets it, once.

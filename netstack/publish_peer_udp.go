@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 // peerUDP exchanges datagrams of published ports with other nodes, through one socket at the mesh address. It does so

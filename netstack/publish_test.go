@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 func dialPublished(t testing.TB, port uint16) *net.TCPConn {

@@ -8,7 +8,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 // clientUDPShare is how many UDP flows a client keeps when the table is full.

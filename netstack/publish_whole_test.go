@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // publishingNode is a whole Netstack that publishes ports at an address of this host, and has its own Egress.

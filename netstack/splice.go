@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
-	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
+	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/tcpconn"
 )
 
 // chunkSize is the size of the largest datagram.

@@ -1,6 +1,6 @@
 package netstack
 
-import "github.com/meshswarm/meshswarm/internal/lib/budget"
+import "github.com/meshswarm/meshswarm/internal/budget"
 
 // What a splice takes of the budget, in bytes.
 const (

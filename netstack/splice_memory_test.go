@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // spliceOf returns the stack's end of the only spliced connection of a node with a task.

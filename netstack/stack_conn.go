@@ -15,7 +15,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 
-	"github.com/meshswarm/meshswarm/netstack/internal/congestion"
+	"github.com/meshswarm/meshswarm/netstack/congestion"
 )
 
 // stackConn is a TCP connection of the gVisor stack.

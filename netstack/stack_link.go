@@ -8,9 +8,9 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
-	"github.com/meshswarm/meshswarm/internal/vnet"
-	"github.com/meshswarm/meshswarm/netstack/internal/backlog"
+	"github.com/meshswarm/meshswarm/netstack/backlog"
 	"github.com/meshswarm/meshswarm/netstack/packet"
+	"github.com/meshswarm/meshswarm/netstack/vnet"
 )
 
 // stackLink is the link endpoint of the stack's NIC. Packets pass it with their virtio-net header, so a connection's

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
+	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 func (t *udpFlows[K, F]) count() int { return int(t.places.Load()) }

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
-	"github.com/meshswarm/meshswarm/internal/lib/publicip"
+	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 const (
@@ -52,7 +52,7 @@ func (u *uplink) isIPv6Only() bool {
 	}
 	last := u.lacksIPv4.Load()
 	if last == nil || time.Since(last.at) > routesMaxAge {
-		last = &dated[bool]{ipv6only.Machine(), time.Now()}
+		last = &dated[bool]{ipv6only.IsIPv6Only(), time.Now()}
 		u.lacksIPv4.Store(last)
 	}
 	return last.value
@@ -118,7 +118,7 @@ func (u *uplink) lookUp(ctx context.Context) {
 // never translated: behind the NAT64 they would mean some other network.
 func throughNAT64(nat64 ipv6only.NAT64, to netip.AddrPort) netip.AddrPort {
 	addr := to.Addr().Unmap()
-	translatable := len(nat64) > 0 && addr.Is4() && publicip.Is(addr)
+	translatable := len(nat64) > 0 && addr.Is4() && publicip.IsPublic(addr)
 	if !translatable || ipv6only.HasRoute(addr) {
 		return to
 	}

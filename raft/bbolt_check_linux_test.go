@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/lib/flocktest"
+	"github.com/meshswarm/meshswarm/internal/testing/flocktest"
 )
 
 func TestLogLock(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package raft replicates batches of changes among the managers with hashicorp/raft, and applies them to each manager's
-// raft/state.Store. It is the only package that imports hashicorp/raft (as hraft).
+// state.Store. It is the only package that imports hashicorp/raft (as hraft).
 //
 // New returns a Raft without any I/O. Run opens the directory, takes part in elections and replication, and returns
 // when its context ends (nil) or the storage fails (a *StorageError). Propose replicates one batch; Lead runs the

@@ -9,8 +9,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // In hashicorp/raft a follower checks its leader at random times, one to three timeouts after the last contact. This

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // retryDelay is the pause before a term's function runs again when no other manager could take the leadership.

@@ -11,8 +11,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Directories beside Config.Dir.

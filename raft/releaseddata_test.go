@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // This version reads every object from the directory of a released version, and also writes every one of them.

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 // A snapshot is due as soon as the log since the last one is as large as that snapshot, and not before.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // StorageError is what Run returns when the storage failed: this manager must stop, because otherwise it could

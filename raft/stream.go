@@ -16,8 +16,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"pgregory.net/rapid"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 )
 
 // fakeBolt stands in for bbolt. Its write number failAt fails, and so do all later ones.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/lag"
+	"github.com/meshswarm/meshswarm/internal/lag"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/lib/lag"
+	"github.com/meshswarm/meshswarm/internal/lag"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 func TestTiming(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // adopter decides about the tasks of a node that is down: they wait, are told to stop, or get their place back.
@@ -158,5 +158,5 @@ func (ad *adopter) adopt(s *serviceInfo, t *state.Task) {
 	c.AppliedAt = ad.b.now // its absence does not count towards the timeout of an update
 	ad.draft.put(&c)
 	ad.log.Info("task is adopted: its node is back", "node", t.NodeID, "service", t.ServiceID, "task", t.ID,
-		allowlist.LogFiltered)
+		reason.LogFiltered)
 }

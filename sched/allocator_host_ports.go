@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // firstOpen is the first port for host-mode ports that are published without a number. Ingress ports are chosen from

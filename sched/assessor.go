@@ -3,7 +3,7 @@ package sched
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // assessor determines the state of the places of a service: which are vacant, which are stale, and which nodes need a

@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign/assigntest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // TestAssign: the assignments of two nodes in a swarm of three.

@@ -3,8 +3,8 @@ package sched
 import (
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A task crashed if it ended by itself earlier than crashTime after its start, or without having run. The first

@@ -9,9 +9,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/lib/keyheap"
-	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched/internal/placement"
+	"github.com/meshswarm/meshswarm/internal/keyheap"
+	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // board is the leader's own copy of the store, with indexes. It already includes the changes of the current pass, and

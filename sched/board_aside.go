@@ -1,6 +1,6 @@
 package sched
 
-import "github.com/meshswarm/meshswarm/raft/state"
+import "github.com/meshswarm/meshswarm/state"
 
 // aside is a version of an object for which the leader has failed to store a change.
 type aside struct {

@@ -3,8 +3,8 @@ package sched
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // hostnameFor returns Task.Hostname for a new task in a place: "" unless it belongs to a stack, and has data. A place

@@ -3,7 +3,7 @@ package sched
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func (b *board) setNetwork(id string, n *state.Network) {

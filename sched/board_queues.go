@@ -4,8 +4,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/keyheap"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/keyheap"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // The board adds to the queues as objects change. One part works through each queue.

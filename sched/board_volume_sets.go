@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // volumeSets is what the board knows of volume sets. The holder of a set overrides all other rules about volumes. No

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // commitQueue has the commits that the loop has not applied yet. It reads them from the store's watch immediately,

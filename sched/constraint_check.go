@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/lib/spelling"
+	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
 // knownKeys are the keys of constraints. The name of a label follows the last two.

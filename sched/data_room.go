@@ -5,8 +5,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched/internal/placement"
+	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // dataRoom finds the nodes with room for tasks that share volumes, and therefore have to run together. A task's sharers

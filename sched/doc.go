@@ -24,11 +24,11 @@
 //	enforcer      evicts tasks whose node no longer has what they need, and gives up those of dead nodes
 //	allocator     subnets, mesh addresses, virtual IPs, ports and the addresses of tasks
 //	scheduler     gives pending tasks a node, or the reason why there is none
-//	taskFactory   builds new tasks, with the ports that they must open (agent/task/ports.go watches those)
+//	taskFactory   builds new tasks, with the ports that they must open (agent/worker/ports.go watches those)
 //	seeder        stops tasks while the files in their volume are updated
-//	updater       rolling updates and rollbacks; the defaults are in raft/state/defaults.go
-//	hooks         pre_start hooks and one-off commands; the other hooks are in agent/docker/hooks.go
-//	runs          the runs of scheduled jobs, with internal/cron
+//	updater       rolling updates and rollbacks; the defaults are in state/defaults.go
+//	hooks         pre_start hooks and one-off commands; the other hooks are in agent/worker/executor/hooks.go
+//	runs          the runs of scheduled jobs, with state/cron
 //	adopter       the tasks of a node that is down
 //	restarter     replaces tasks that have ended, or whose node is lost or drained
 //	scaler        creates and removes tasks until a service or job has the right number

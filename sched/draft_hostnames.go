@@ -3,7 +3,7 @@ package sched
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // keepHostname drafts the record of a place's host name, before one of its tasks is removed. The data may outlast the

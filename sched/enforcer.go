@@ -7,9 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // enforcer ends tasks whose node is gone, or has changed and no longer has what they need. The restarter replaces them
@@ -97,7 +96,7 @@ func (e *enforcer) misplaced(t *taskInfo, now, was *state.Node) bool {
 func (e *enforcer) evict(t *state.Task, message, err string) {
 	e.draft.evict(t, message, err)
 	e.log.Info("task has to leave its node", "err", err, "node", t.NodeID, "service", t.ServiceID, "task", t.ID,
-		allowlist.LogFiltered)
+		reason.LogFiltered)
 }
 
 // orphan gives up tasks whose node was removed, or has been down for a day. They count as ended, whatever the node

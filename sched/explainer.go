@@ -7,11 +7,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/internal/oversize"
-	"github.com/meshswarm/meshswarm/internal/portrange"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	oversize "github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/devices"
+	"github.com/meshswarm/meshswarm/state/portrange"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // explainer describes the decisions about a service, with the same rules that make them. It drafts nothing.
@@ -166,7 +166,7 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 	if !s.service.Stopped.IsZero() {
 		ex.explainStopped(e, s)
 	}
-	if why := oversize.Why(b.view, s.service); !why.Empty() {
+	if why := oversize.WhySetAside(b.view, s.service); !why.Empty() {
 		e.summarize("%s", why)
 	}
 	leftOut, _ := devices.Problems(s.service.Spec.Labels)

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // volumesOf returns the volumes on a node that a service mounts or that were created for it: NAME (the SERVICE.SLOT

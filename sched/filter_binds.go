@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // With state.HabitBinds, a service runs only on the nodes that have the sources of its bind mounts. The nodes report

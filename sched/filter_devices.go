@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/devices"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // A task runs only on a node that has its devices, and can open them. Nodes report devices like the sources of bind

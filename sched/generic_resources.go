@@ -10,8 +10,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	gounits "github.com/docker/go-units"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // A node's generic resources are numbers (GPU=4) or names (GPU=UUID1, GPU=UUID2). A service requests numbers. Kinds are

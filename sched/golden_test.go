@@ -3,8 +3,8 @@ package sched
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // TestGolden: explanations from leaders of released versions can be read, and the labels of services keep their names.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 const inStack = " label=" + state.LabelStack + "=shop"

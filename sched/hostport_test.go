@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign/assigntest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // TestOpenHostPorts: host-mode ports without a number get one that is free on the task's node, and not published on all

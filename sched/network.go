@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // networkInfo is a network with its used addresses.

@@ -12,9 +12,9 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/oversize"
-	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	oversize "github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/portrange/portrangetest"
 )
 
 // lead runs a leader and the nodes until the test ends. An error of the leader fails the test.
@@ -169,7 +169,7 @@ func TestLargeNodesHoldUpNothing(t *testing.T) {
 	l.lead()
 	l.eventually(func(v state.View) string {
 		for _, n := range v.Nodes() {
-			isFull, isSetAside := n.ID == "n0", !oversize.Why(v, n).Empty()
+			isFull, isSetAside := n.ID == "n0", !oversize.WhySetAside(v, n).Empty()
 			if isSetAside != isFull || (len(n.Records) == 0 && !isFull) {
 				return fmt.Sprintf("%s has %d records, and is set aside: %t", n.ID, len(n.Records), isSetAside)
 			}

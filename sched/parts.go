@@ -3,8 +3,8 @@ package sched
 import (
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/keyheap"
-	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/keyheap"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // parts are the types that make the leader's decisions, from the lowest to the highest. Each holds only parts that are

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/meshswarm/meshswarm/raft/rafttest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestPlatforms(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // cooldownTime is how long an address stays unused after its release. Clients that still have it from DNS (they may

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Reasons why a service cannot be rebalanced.

@@ -3,7 +3,7 @@ package sched
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // handOver keeps a running task on a drained node until its replacement runs, if the service also starts the new task

@@ -9,10 +9,10 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/enginegap"
-	"github.com/meshswarm/meshswarm/internal/portrange"
-	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched/internal/placement"
+	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/state"
+	enginegap "github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
 // revisionInfo is a revision with what the parts need of it, computed once.
@@ -35,10 +35,10 @@ type revisionInfo struct {
 	bindRule       bindRule
 	spread         []string // keys of labels, outermost first
 	platforms      []swarm.Platform
-	limits         []state.Limit   // those that its tasks have
-	gaps           []enginegap.Gap // those that exclude a node
-	gVisor         bool            // its tasks must run in gVisor
-	mayBeIgnored   bool            // it has options that some engines ignore
+	limits         []state.Limit             // those that its tasks have
+	gaps           []enginegap.MissingOption // those that exclude a node
+	gVisor         bool                      // its tasks must run in gVisor
+	mayBeIgnored   bool                      // it has options that some engines ignore
 	maxReplicas    uint64
 	filters        []int  // of the pipeline, those that apply to it
 	changing       []int  // those of them whose result changes when a node gets tasks
@@ -55,7 +55,7 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 		i.generic = genericNeeds(res.GenericResources)
 	}
 	i.limits = state.LimitsOf(r.Spec.Resources)
-	i.gaps = enginegap.Excluding(r.Spec.ContainerSpec)
+	i.gaps = enginegap.OptionsNeeded(r.Spec.ContainerSpec)
 	i.gVisor = state.WantsGVisor(&r.Spec)
 	i.mayBeIgnored = ignores(&gVisorNode, r.Spec)
 	if r.Endpoint != nil {

@@ -7,9 +7,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // rotationTest is a swarm in the middle of a rotation: services a and b, and a job, have just got the new version.

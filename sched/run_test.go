@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/meshswarm/meshswarm/raft/rafttest"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/schedtest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // swarmTest has a running Leader, and nodes that report by themselves.

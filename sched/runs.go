@@ -7,10 +7,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/cron"
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/cron"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // runs begins and ends the runs of jobs that have a schedule. A run's scheduled time and its iteration are committed in
@@ -104,8 +103,8 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 	run.Ended = b.now
 	all.Last, all.Current = *run, state.Run{}
 	if all.Last.Error != "" {
-		r.log.Warn("run failed", "service", s.id, "err", allowlist.Shown(all.Last.Reasons.Of(all.Last.Error)),
-			allowlist.LogFiltered)
+		r.log.Warn("run failed", "service", s.id, "err", reason.Shown(all.Last.Reasons.Of(all.Last.Error)),
+			reason.LogFiltered)
 	}
 }
 

@@ -8,9 +8,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // runCommand has the scenarios' commands for schedules.
@@ -137,7 +136,8 @@ func TestRunKeepsMarks(t *testing.T) {
 	s.settle()
 
 	runs := map[string]state.Runs{"job": s.store.View().ServiceByName("job").Runs}
-	if got, want := allowlist.Copy(allowlist.Runs, runs)["job"].Last.Error, "new words "+allowlist.Hidden; got != want {
+	last := runs["job"].Last
+	if got, want := reason.Shown(last.Reasons.Of(last.Error)), "new words "+reason.Hidden; got != want {
 		t.Errorf("a viewer sees %q, want %q", got, want)
 	}
 }

@@ -3,7 +3,7 @@ package sched
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // scaler creates and removes tasks until a service or job has as many as its mode requires.

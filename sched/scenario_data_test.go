@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // seededPrefix begins the names of the volumes that start with files: nodes report them as unchanged at first.

@@ -3,7 +3,7 @@ package sched
 import (
 	"strings"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // stackCommand has the commands of scenarios that stop and start a stack, as the API does.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/sched/internal/placement"
+	placement "github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // recordData drafts the changes of the records of where data lives.

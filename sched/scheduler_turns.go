@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // Nodes that fall silent together are more often overloaded or cut off than dead, and starting all their tasks at once

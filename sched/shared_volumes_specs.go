@@ -7,8 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched/internal/placement"
+	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not

@@ -1,7 +1,7 @@
 package sched
 
 import (
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // direction is the purpose of a spreadTree: to place tasks, best node first, or to remove them, worst node first.

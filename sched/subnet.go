@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // errSubnet is the error for an invalid subnet that a user has requested.

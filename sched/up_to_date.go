@@ -3,7 +3,7 @@ package sched
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // difference is how two revisions differ, as far as their tasks are concerned.

@@ -3,8 +3,8 @@ package sched
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/siteguard"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/siteguard"
 )
 
 // keepGuards gives the previous spec of a service the guards that a rollback to it would take from any URL.

@@ -3,8 +3,8 @@ package sched
 import (
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // outageLimit is how long a new task may answer only with status 500 while its site is down. An application that is

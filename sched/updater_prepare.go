@@ -3,8 +3,8 @@ package sched
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // A stop-first update prepares the new task before it stops the old one: the new task is held at READY, and the old

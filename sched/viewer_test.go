@@ -7,9 +7,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // checkViewer checks that a viewer sees why each task waits, in whichever scenario: what the API leaves of its error
@@ -21,7 +20,7 @@ func (w *world) checkViewer() {
 	v := w.store.View()
 	for _, s := range v.VolumeSets() {
 		words := strings.Fields(s.Problem)
-		shown := allowlist.Shown(s.Reasons.Of(s.Problem))
+		shown := reason.Shown(s.Reasons.Of(s.Problem))
 		beginsAlike := strings.HasPrefix(shown, strings.Join(words[:min(len(words), 3)], " "))
 		isMarked := s.Problem == "" || reason.TableOf(s.Reasons.Of(s.Problem)) != ""
 		if !beginsAlike || !isMarked || strings.Contains(shown, "node.labels") {
@@ -33,9 +32,7 @@ func (w *world) checkViewer() {
 			if t.Status.State != swarm.TaskStatePending || len(strings.Fields(t.Status.Err)) < 3 {
 				continue
 			}
-			listed := swarm.Task{Status: t.Status}
-			listed.Labels = reason.Labeled(nil, t.StatusErr())
-			shown := allowlist.Copy(allowlist.Task, listed).Status.Err
+			shown := reason.Shown(t.StatusErr())
 			if !strings.HasPrefix(shown, strings.Join(strings.Fields(t.Status.Err)[:3], " ")) {
 				w.t.Errorf("a viewer sees %q of %q", shown, t.Status.Err)
 			}
@@ -57,13 +54,13 @@ func TestViewerSeesSetProblem(t *testing.T) {
 		},
 		"the constraint for keepers": {
 			func(spec *swarm.ServiceSpec, _, _ *state.Node) { spec.Labels[state.LabelVolumeKeepers] = constraint },
-			noCopy + "does not satisfy … " + allowlist.Hidden,
+			noCopy + "does not satisfy … " + reason.Hidden,
 		},
 		"the service's constraint": {
 			func(spec *swarm.ServiceSpec, _, _ *state.Node) {
 				spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{constraint}}
 			},
-			noCopy + "cannot run db " + allowlist.Hidden,
+			noCopy + "cannot run db " + reason.Hidden,
 		},
 		"a host path": {
 			func(spec *swarm.ServiceSpec, holder, _ *state.Node) {
@@ -75,12 +72,12 @@ func TestViewerSeesSetProblem(t *testing.T) {
 			},
 			"stays on the drained node a, with its tasks: service db also has files in the directory …, which would " +
 				"stay behind: make that a volume, or set the label " + state.LabelSharedBinds + "=true to move " +
-				"without it " + allowlist.Hidden,
+				"without it " + reason.Hidden,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			set := plannedSet(t, c.change)
-			if got := allowlist.Shown(set.Reasons.Of(set.Problem)); got != c.want {
+			if got := reason.Shown(set.Reasons.Of(set.Problem)); got != c.want {
 				t.Errorf("a viewer sees %q of %q, want %q", got, set.Problem, c.want)
 			}
 		})

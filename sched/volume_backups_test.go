@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // backupCommand runs the commands of scenarios that are about the swarm's off-site backup.

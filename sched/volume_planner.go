@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // VolumePlanner returns the planner of volume sets for a view, with the scheduler's filters.

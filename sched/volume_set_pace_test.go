@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // pacedSet returns a scenario with the replicated volume "data".

@@ -59,7 +59,7 @@ wait_replicas() {
 title "Preparing: the program and two images"
 images=(meshswarm-example/{counter,web}:1)
 make --no-print-directory build
-go run ./integration/images/load -make "${images[@]}"
+go run ./integration/internal/images/load -make "${images[@]}"
 if [ -e "$lab" ] && [ ! -O "$lab" ]; then die "$lab belongs to another account"; fi
 if [ -e "$lab/lab.json" ]; then
   echo "removing the previous demonstration"
@@ -86,7 +86,7 @@ meshswarm-*)
 esac
 
 title "The first node gets the images; the others copy what they lack"
-DOCKER_HOST=$MESHSWARM_HOST go run ./integration/images/load "${images[@]}"
+DOCKER_HOST=$MESHSWARM_HOST go run ./integration/internal/images/load "${images[@]}"
 
 title "A network, redis, and six replicas of a web service on a published port"
 echo "A small Go program stands in for redis, so that nothing has to be downloaded."

@@ -22,7 +22,7 @@ start() {
   mkdir -m 700 "$dir"
   install "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/meshswarm"
   "$dir/meshswarm" up --detach --no-swarm --runtime builtin --data-dir "$dir/node" --socket "$dir/socket"
-  DOCKER_HOST=unix://$dir/node/engine/engine.sock go run ./integration/images/load
+  DOCKER_HOST=unix://$dir/node/engine/engine.sock go run ./integration/internal/images/load
 }
 
 case ${1:-} in

@@ -50,7 +50,7 @@ volumes: {data: , ledger: {name: ledger, external: "\${EXTERNAL}"}}
 END
 
 # The deploy of this stack is stored in parts, and does not end until the node gets a label. Sealed parts cannot be
-# compressed, so the filler is chosen to have a boundary of raft/state/part.go: most parts are then small and equal.
+# compressed, so the filler is chosen to have a boundary of state/part.go: most parts are then small and equal.
 filler=$(printf '1c383cd30b7c298ab50293adfecb7b18%.0s' {1..16500})
 cat >"$dir/large.yaml" <<END
 services:

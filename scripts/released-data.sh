@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Records the last release in integration/testdata/released/COMMIT: data directories as that version leaves them, with
-# what it reads from them itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to
+# what it reads from them itself. The tests of internal/testing/releaseddatatest open them. The nodes run on 127.0.0.60 to
 # 127.0.0.69 for at least five minutes, because the first snapshot takes that long. Run no tests in the same network
 # namespace meanwhile: they start the recorded nodes of earlier releases, which would write to this run's bucket.
 #
@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 die() { echo "released-data: $*" >&2; exit 1; }
 say() { echo "released-data: $*"; }
 
-commit=$(awk '/^[^#]/ { last = $1 } END { print last }' integration/releasedtest/releases.txt)
+commit=$(awk '/^[^#]/ { last = $1 } END { print last }' internal/testing/releasedtest/releases.txt)
 out=integration/testdata/released/$commit
 postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -n 1)
 
@@ -95,7 +95,7 @@ git archive "$commit" 2>/dev/null | tar -x -C "$dir/source" 2>/dev/null ||
   die "this checkout has no commit $commit: fetch the history (git fetch --unshallow)"
 meshswarm=$(scripts/released.sh "$commit")
 scripts/setup.sh
-go run ./integration/images/load $probe $tools
+go run ./integration/internal/images/load $probe $tools
 cp -r integration/released/testdata/{released,shop.yaml,"$commit"/*} "$dir/source"
 (cd "$dir/source" && CGO_ENABLED=0 go build -o "$released" ./released)
 

@@ -1,6 +1,6 @@
 # A part of released-data.sh, which defines the functions and variables. It leaves the stopped manager "holder" and its
 # worker "keeper", both with the built-in engine. $dir/external gets what belongs to neither node: see the type External
-# in integration/releaseddatatest. integration/released/holder_test.go checks what is made here.
+# in internal/testing/releaseddatatest. integration/released/holder_test.go checks what is made here.
 # shellcheck shell=bash
 
 external=${dir:?}/external addr=127.0.0.65 built=released/built:1

@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-releases=integration/releasedtest/releases.txt
+releases=internal/testing/releasedtest/releases.txt
 commit=${1:-$(awk '/^[^#]/ { last = $1 } END { print last }' $releases)}
 dir=$PWD/bin/released/$commit
 

@@ -1,5 +1,5 @@
 # The functions that run a plan's stages. The caller sets logs, the directory for their results, and runner, the program
-# of internal/runner.
+# of tools/testrunner.
 # shellcheck shell=bash disable=SC2154
 
 # current_commit prints the commit of the working tree, or nothing without git or a history.

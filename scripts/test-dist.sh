@@ -38,7 +38,7 @@ go version -m bin/dist/meshswarm-{linux,darwin,windows}-* | awk '$1 == "dep" { p
 program=meshswarm-linux-$(go env GOARCH)
 CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=99.0.0' -o "$root/srv/next/$program" ./cmd/meshswarm
 (cd "$root/srv/next" && sha256sum "$program" >SHA256SUMS)
-go run ./integration/images/load "${images[@]}"
+go run ./integration/internal/images/load "${images[@]}"
 docker save --output "$root/srv/images.tar" "${images[@]}"
 mkdir "$root/srv/tests"
 CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$root/srv/tests/" $(printf './integration/%s\n' "${tests[@]%/*}")

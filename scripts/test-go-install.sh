@@ -21,7 +21,7 @@ got=$("$dir/meshswarm" --host "$dir/no-node" version --format '{{.Version}}')
 echo "ok   version $got"
 
 scripts/setup.sh
-go run ./integration/images/load
+go run ./integration/internal/images/load
 export MESHSWARM_TEST_STRICT=1 MESHSWARM_TEST_BINARY=$dir/meshswarm
 # TestVolumes copies files, for which the built-in engine runs the program inside the container.
 tests=(-short -run '^(TestMainJob|TestVolumes)$' "$@")

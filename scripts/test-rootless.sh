@@ -49,10 +49,10 @@ scripts/released.sh >/dev/null
 # The accounts may not be able to read this checkout.
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-go run ./integration/images/load -make meshswarm-example/shell:1
+go run ./integration/internal/images/load -make meshswarm-example/shell:1
 cp -r --parents examples docs bin/released bin/images/shell.tar integration/builds/testdata "$dir"
 cp "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/bin/meshswarm"
-[ -z "$refuse" ] || CGO_ENABLED=0 go build -o "$dir/bin/closed" ./integration/closed
+[ -z "$refuse" ] || CGO_ENABLED=0 go build -o "$dir/bin/closed" ./integration/internal/closed/run
 chmod -R go+rX "$dir"
 
 # as UID:GID ENGINE COMMAND… runs the tests through a command that sets their environment.
@@ -102,7 +102,7 @@ if [[ $kind = docker || $kind = podman ]]; then
   engine=${engine#DOCKER_HOST=}
   ids=$(scripts/rootless.sh run sh -c 'echo "$(id -u):$(id -g)"')
   [ -n "$ran_before" ] || forget_podman_processes
-  DOCKER_HOST=$engine go run ./integration/images/load "${images[@]}"
+  DOCKER_HOST=$engine go run ./integration/internal/images/load "${images[@]}"
   if [ "$kind" = podman ]; then # it cannot import an image with a health check, so it gets Docker's
     docker --host "$engine" save --output "$dir/images.tar" "${images[@]}"
     start_podman
@@ -126,6 +126,6 @@ meshswarm up --detach --no-swarm --runtime builtin ${runtime:+--oci-runtime $run
   --data-dir "$dir/home/node" --socket "${node#unix://}"
 trap 'meshswarm -H "$node" down --force || true; rm -rf "$dir"' EXIT
 engine=unix://$dir/home/node/engine/engine.sock
-DOCKER_HOST=$engine go run ./integration/images/load "${images[@]}"
+DOCKER_HOST=$engine go run ./integration/internal/images/load "${images[@]}"
 as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}" ${runtime:+MESHSWARM_TEST_RUNTIME=$runtime} \
   ${refuse:+MESHSWARM_TEST_REFUSE=$refuse}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the stages of a plan. After a failure it goes on, and it ends with a report (internal/runner). The stages' whole
+# Runs the stages of a plan. After a failure it goes on, and it ends with a report (tools/testrunner). The stages' whole
 # output is in bin/test. This file has what the plans in scripts/plans share; CONTRIBUTING.md says what each is for.
 #
 #     scripts/test.sh check|test|stress|ci|all|long
@@ -20,7 +20,7 @@ if [ "${2:-}" != guarded ]; then # the guard ends all processes that are left, h
   *:0 | check:* | test:* | stress:* | ci:*) rm -rf "$logs" ;;
   *) echo "test: RESUME is $RESUME, but must be 0 or 1" >&2 && exit 2 ;;
   esac
-  go build -o "$runner" ./internal/runner || exit
+  go build -o "$runner" ./tools/testrunner || exit
   exec "$runner" guard scripts/test.sh "$plan" guarded
 fi
 
@@ -43,16 +43,16 @@ exec 3>&2
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end,
 # and those that keep the processors busy alternate with those that mostly wait.
 areas=(./integration/{volumes,released,manual,firewalls,managers,runtimes,services,traffic,engines,trust,monitoring})
-areas+=(./integration/{certificates,compat,faults,copies,upgrade,laptop,recovery,chaos,nodes,power,network,clients})
+areas+=(./integration/{certificates,compat,faults,replication,upgrade,laptop,recovery,chaos,nodes,power,network,clients})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # These do little at once, and start the binary or read files again and again, which is slow with the race detector.
-commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
+commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./tools/house)
 # These only compute, in one goroutine or on a test's clock, and are very slow with the race detector. It sees
 # the same code in the other tests of their packages.
 computing='^Test(ManyNetworksStayApart|LineIsFilled|LineIsShared|Space|TooManyDirectories|Scenarios'
 computing+='|VolumeSetsProperty|Years|LongBase)$'
 # Their tests start containers.
-engines=(./agent/engine ./agent/docker)
+engines=(./engine ./agent/worker/executor)
 # without PACKAGE… prints all other packages that have tests.
 without() {
   go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... |
@@ -70,8 +70,8 @@ build() {
 }
 
 images() {
-  go run ./integration/images/load &&
-    go run ./integration/images/load -make meshswarm-example/{shell,applications,daemons,apt,languages}:1
+  go run ./integration/internal/images/load &&
+    go run ./integration/internal/images/load -make meshswarm-example/{shell,applications,daemons,apt,languages}:1
 }
 
 programs() { build && make --no-print-directory laptop && scripts/released.sh; }

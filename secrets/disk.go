@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 // The files of an identity.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 func TestSaveLoad(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 func mustLock(t testing.TB, i *Identity, l Lock) *Identity {

@@ -9,7 +9,7 @@ export default [
       eqeqeq: 'error', 'no-var': 'error', 'prefer-const': 'error', 'no-eval': 'error', 'max-len': ['error', 120],
     },
   },
-  { files: ['cmd/dashboard/page/**'], languageOptions: { globals: globals.browser } },
+  { files: ['cmd/internal/dashboard/server/page/**'], languageOptions: { globals: globals.browser } },
   // Tests run in Node.js, and hand functions to the browser.
-  { ignores: ['cmd/dashboard/page/**'], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
+  { ignores: ['cmd/internal/dashboard/server/page/**'], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -2,191 +2,52 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"net"
-	"net/http"
-	"regexp"
-	"slices"
-	"strconv"
+	"fmt"
 	"strings"
-
-	"github.com/docker/docker/api/server/httputils"
-
-	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/jsonbody"
+	"time"
+	"unicode"
 )
 
-func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Request) error {
-	if s.audit.Dir == "" {
-		return apierr.NotSupported("this node has no data directory for an audit log")
-	}
-	entries, err := s.audit.Entries()
-	if err != nil {
-		return err
-	}
-	if tail := r.FormValue("tail"); tail != "" {
-		n, err := strconv.Atoi(tail)
-		if err != nil || n < 0 {
-			return apierr.Invalid("tail: %q is not a number of entries", tail)
-		}
-		entries = entries[max(0, len(entries)-n):]
-	}
-	return httputils.WriteJSON(w, http.StatusOK, entries)
+// MaxAuditText limits each text of an AuditEntry, in characters.
+const MaxAuditText = 128
+
+// AuditEntry is one requested change. It has nothing of the request's body.
+type AuditEntry struct {
+	Time time.Time `json:"Time"`
+	// Who is an account, a user or the name in a certificate, depending on Via (access.ViaSocket and so on).
+	Who string `json:"Who"`
+	Via string `json:"Via"`
+	// From is the caller's IP address; empty on the socket.
+	From string `json:"From,omitempty"`
+	// Action is like "service update", and Object the name or ID of what it is about, if that is known.
+	Action string `json:"Action"`
+	Object string `json:"Object,omitempty"`
+	// Status is the response's HTTP status; 0 for a stream, which is recorded before it begins, and for a step of
+	// a deploy whose result the leader has not learned.
+	Status int `json:"Status,omitempty"`
 }
 
-// audited prepares a request's entry in the audit log. It returns the writer to answer with, and a function to call
-// after the answer. A request that may change something, or copies files from a task, is recorded on the node that the
-// client called, whichever manager carries it out.
-func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (http.ResponseWriter, func()) {
-	upgrades := r.Header.Get("Upgrade") != ""
-	copiesFiles := strings.HasSuffix(path, "/task/archive")
-	reads := r.Method == http.MethodHead || (r.Method == http.MethodGet && !copiesFiles)
-	onlyReads := reads && !upgrades
-	if s.audit.Dir == "" || onlyReads {
-		return w, func() {}
-	}
-	kind, verb, object := describeChange(r, path)
-	if slices.Contains(changesNothing, strings.TrimSpace(kind+" "+verb)) {
-		return w, func() {}
-	}
-	e := callerEntry(r)
-	e.Time = s.cfg.Now()
-	e.Action = strings.TrimSpace(kind + " " + verb)
-	e.Object = s.nameOf(kind, object) // now: a removed object has no name afterwards
-	if upgrades {
-		s.appendAudit(e)
-		return w, func() {}
-	}
-	answer := &answerStart{statusRecorder: statusRecorder{ResponseWriter: w}}
-	return answer, func() {
-		e.Status = answer.code
-		var request struct{ Restores int }
-		if e.Action == "stack deploy" && json.Unmarshal(jsonbody.Held(r), &request) == nil && request.Restores != 0 {
-			e.Action = "stack rollback"
-		}
-		if m := createdObject.FindSubmatch(answer.start); m != nil && e.Object == "" && verb == "create" {
-			e.Object = s.nameOf(kind, string(m[1]))
-		}
-		s.appendAudit(e)
-	}
-}
-
-// callerEntry returns an entry that says who has sent a request, and how.
-func callerEntry(r *http.Request) access.Entry {
-	e := access.Entry{Who: callerOf(r).Name, Via: access.ViaSocket}
-	if r.TLS != nil {
-		e.Via = access.ViaAPIAddr
-		e.From, _, _ = net.SplitHostPort(r.RemoteAddr)
-	}
-	if isUser(r) {
-		e.Via = access.ViaAccess
-	}
+// Printable returns the entry with texts that are safe on a terminal, whatever node has sent it.
+func (e AuditEntry) Printable() AuditEntry {
+	e.Who = printable(e.Who)
+	e.Via = printable(e.Via)
+	e.From = printable(e.From)
+	e.Action = printable(e.Action)
+	e.Object = printable(e.Object)
 	return e
 }
 
-func (s *Server) appendAudit(e access.Entry) {
-	if err := s.audit.Append(e); err != nil {
-		s.log.Warn("a change is missing in the audit log", "action", e.Action, "err", err)
-	}
-}
-
-// changesNothing are the actions that are not recorded: they only read, or are part of another, recorded action.
-var changesNothing = []string{
-	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
-	"task resize", "task start", "task attach", "command start", "stack check", "node check",
-	"image plan", "image bases",
-}
-
-// verbs names the actions whose verb is not the path's last segment. The key is the method, the kind of object and that
-// segment.
-var verbs = map[string]string{
-	"POST stack submit":       "deploy",
-	"POST stack discard":      "remove volumes",
-	"POST volume snapshot":    "snapshot read",
-	"POST volume snapshots":   "snapshot",
-	"DELETE volume snapshots": "snapshot remove",
-	"DELETE volume move":      "move cancel",
-	"GET task archive":        "copy from",
-	"PUT task archive":        "copy to",
-}
-
-// createdObject matches the ID or name in the answer to a request that creates something.
-var createdObject = regexp.MustCompile(`"(?:ID|Id|Name)":"([^"]+)"`)
-
-// describeChange returns what a request does, by its method and its path without the version.
-func describeChange(r *http.Request, path string) (kind, verb, object string) {
-	segs := segments(strings.TrimPrefix(path, "/meshswarm"))
-	kind, last := segs[0], len(segs)-1
-	if kind != "access" {
-		kind = strings.TrimSuffix(kind, "s")
-	}
-	query := r.URL.Query()
-	switch named := verbs[r.Method+" "+kind+" "+segs[last]]; {
-	case named != "" && last > 1:
-		verb, object = named, segs[1]
-	case last == 0:
-	case kind == "task" && last > 2 && segs[2] == "port":
-		verb, object = "port-forward "+segs[last], segs[1]
-	case kind == "task" && last > 2 && segs[2] == "address":
-		verb, object = "proxy "+segs[last], segs[1]
-	case kind == "task" && last > 1:
-		verb, object = segs[last], segs[1]
-	case kind == "node" && last == 2 && segs[2] == "program":
-		verb, object = "program upload", segs[1]
-		if r.Method == http.MethodDelete {
-			verb = "program cleanup"
+// printable shortens a text, and replaces what a terminal would not print.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return '?'
 		}
-	case kind == "node" && last == 2 && (segs[2] == "export" || segs[2] == "import"):
-		kind, verb, object = "volume", segs[2], query.Get("volume")
-	case r.Method == http.MethodDelete && (last == 1 || kind != "node"):
-		verb, object = "remove", strings.Join(segs[1:], "/")
-	case r.Method == http.MethodPut && last == 1:
-		verb, object = "update", segs[1]
-	case kind == "container" && segs[1] == "create":
-		verb, object = "create", query.Get("name")
-	case kind == "service" && query.Get("rollback") == "previous":
-		verb, object = "rollback", segs[1]
-	default:
-		verb, object = segs[last], strings.Join(segs[1:last], "/")
-	}
-	for _, flag := range []string{"rotateWorkerToken", "rotateManagerToken", "rotateManagerUnlockKey"} {
-		if on, _ := strconv.ParseBool(query.Get(flag)); on && kind == "swarm" {
-			verb += " " + flag
-		}
-	}
-	return kind, verb, object
+		return r
+	}, fmt.Sprintf("%.*s", MaxAuditText, text))
 }
 
-// nameOf returns the name of one of the swarm's objects, or else id.
-func (s *Server) nameOf(kind, id string) string {
-	_, v, err := s.backend.View()
-	switch {
-	case err != nil:
-	case kind == "service" && v.Service(id) != nil:
-		return v.Service(id).Spec.Name
-	case kind == "node" && v.Node(id) != nil:
-		return v.Node(id).Name()
-	case kind == "task" && v.Task(id) != nil:
-		return v.Task(id).Name()
-	case kind == "network" && v.Network(id) != nil:
-		return v.Network(id).Spec.Name
-	case kind == "secret" && v.Secret(id) != nil:
-		return v.Secret(id).Spec.Name
-	case kind == "config" && v.Config(id) != nil:
-		return v.Config(id).Spec.Name
-	}
-	return id
-}
-
-// answerStart keeps the status and the first bytes of a response.
-type answerStart struct {
-	statusRecorder
-	start []byte
-}
-
-func (w *answerStart) Write(b []byte) (int, error) {
-	const keep = 512
-	w.start = append(w.start, b[:min(len(b), keep-len(w.start))]...)
-	return w.statusRecorder.Write(b)
+// Audit returns a node's audit log. tail is a number of entries, or empty for all.
+func (c Client) Audit(ctx context.Context, node, tail string) ([]AuditEntry, error) {
+	return Get[[]AuditEntry](ctx, c, Path(PathNodeAudit, node, "tail", tail))
 }

@@ -2,46 +2,52 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"io"
-	"net/http"
-	"net/url"
-
-	"github.com/docker/docker/api/server/httputils"
-
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"time"
 )
 
-// maxRefusalsAnswer limits what a manager reads from one node.
-const maxRefusalsAnswer = 256 << 10
+// PathEgress says what a service may reach outside the swarm, and what it was refused. The leader asks the nodes with
+// PathNodeRefusals, which has the parameter service, and which only managers can call.
+const (
+	PathEgress       = "/meshswarm/services/{id}/egress"
+	PathNodeRefusals = PathNode + "/refusals"
+)
 
-// serveRefusals answers ownapi.PathNodeRefusals.
-func (s *Server) serveRefusals(_ context.Context, w http.ResponseWriter, r *http.Request) error {
-	return httputils.WriteJSON(w, http.StatusOK, s.ownRefusals(r.URL.Query().Get("service")))
+// Egress is the answer of PathEgress. It is empty for a service without a list that was refused nothing.
+type Egress struct {
+	// List is the value of the service's label, if it has one.
+	List string `json:"List,omitempty"`
+	// PublicOnly is set if an admin has confined the service's stack.
+	PublicOnly bool `json:"PublicOnly,omitempty"`
+	// Refused has the latest destinations first. Like logs, their names come from the tasks.
+	Refused []RefusedDestination `json:"Refused,omitempty"`
+	// Machine has the ports of their own machines that tasks have asked for without an entry.
+	Machine []MachinePort `json:"Machine,omitempty"`
+	// Unanswered names the nodes whose refusals are missing.
+	Unanswered []string `json:"Unanswered,omitempty"`
 }
 
-func (s *Server) ownRefusals(serviceID string) []ownapi.RefusedDestination {
-	if m, _ := s.cfg.Member(); m.Refusals != nil {
-		return m.Refusals(serviceID)
-	}
-	return nil
+// RefusedDestination counts the refusals of a destination since the nodes' agents have started.
+type RefusedDestination struct {
+	// Host is a name or an address, in printable ASCII.
+	Host string `json:"Host"`
+	// Addr is the latest address of a connection if Host is a name. The task may have used the address itself.
+	Addr string `json:"Addr,omitempty"`
+	// Private is set for an address that is not public.
+	Private bool `json:"Private,omitempty"`
+	// Port is zero for icmp and dns.
+	Port uint16 `json:"Port,omitempty"`
+	// Protocol is tcp, udp or icmp, or dns for the look-up of a name.
+	Protocol string    `json:"Protocol"`
+	Count    uint64    `json:"Count"`
+	Last     time.Time `json:"Last"`
+	// Entry would allow the destination if it were added to the list. It is empty if no entry would.
+	Entry string `json:"Entry,omitempty"`
+	// Machine and StillOpen appear only in a node's answer. They mark a MachinePort.
+	Machine   bool `json:"Machine,omitempty"`
+	StillOpen bool `json:"StillOpen,omitempty"`
 }
 
-// askRefusals is control.Backend.AskRefusals.
-func (s *Server) askRefusals(
-	ctx context.Context, n *state.Node, serviceID string,
-) (refused []ownapi.RefusedDestination, _ error) {
-	if n.ID == s.cfg.Node.Status().NodeID {
-		return s.ownRefusals(serviceID), nil
-	}
-	body, err := s.getFromNode(ctx, n, ownapi.PathNodeRefusals, url.Values{"service": {serviceID}})
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	if err := json.NewDecoder(io.LimitReader(body, maxRefusalsAnswer)).Decode(&refused); err != nil {
-		return nil, err
-	}
-	return refused, nil
+// Egress asks the nodes what they have refused to a service.
+func (c Client) Egress(ctx context.Context, service string) (Egress, error) {
+	return Get[Egress](ctx, c, Path(PathEgress, service))
 }

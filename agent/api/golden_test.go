@@ -3,19 +3,62 @@ package api
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
-// Managers of released versions understand forwarded requests, and a node finds the containers that
-// an earlier version has attached to networks. TestReleasedRoutes checks the routes.
+// The command and the managers of the last release understand a node's responses.
 func TestGolden(t *testing.T) {
-	goldentest.Check(t, "connection", goldentest.JSON[connection]())
-	goldentest.Check(t, "attached", goldentest.JSON[state.AttachedContainer]())
-	goldentest.CheckWords(t, map[string]any{
-		"X-Meshswarm-Index": ownapi.IndexHeader, "X-Meshswarm-Not-Leader": notLeaderHeader, "/v1/api": ForwardPrefix,
-		"meshswarm.sandbox": state.LabelSandbox, "meshswarm.attached": state.LabelAttached,
-		"meshswarm-attached-": attachedSandbox,
-	})
+	goldentest.Check(t, "state", goldentest.JSON[StateDigest]())
+	goldentest.Check(t, "peers", goldentest.JSON[[]PeerProbe]())
+	goldentest.Check(t, "managers", goldentest.JSON[[]ManagerProbe]())
+	goldentest.Check(t, "authority", goldentest.JSON[CAProbe]())
+	goldentest.Check(t, "engine", goldentest.JSON[EngineAddr]())
+	goldentest.Check(t, "machine", goldentest.JSON[Machine]())
+	goldentest.Check(t, "doctor", goldentest.JSON[[]Finding]())
+	goldentest.Check(t, "disk-usage", goldentest.JSON[DiskUsage]())
+	goldentest.Check(t, "pruned", goldentest.JSON[Pruned]())
+	goldentest.Check(t, "program", goldentest.JSON[Program]())
+	goldentest.Check(t, "volumes", goldentest.JSON[VolumeList]())
+	goldentest.Check(t, "imported", goldentest.JSON[Imported]())
+	goldentest.Check(t, "snapshots", goldentest.JSON[SnapshotList]())
+	goldentest.Check(t, "failover", goldentest.JSON[Failover]())
+	goldentest.Check(t, "backup-setting", goldentest.JSON[BackupSetting]())
+	goldentest.Check(t, "backup-outcome", goldentest.JSON[BackupOutcome]())
+	goldentest.Check(t, "take-over-outcome", goldentest.JSON[TakeOverOutcome]())
+	goldentest.Check(t, "rehearsal-event", goldentest.JSON[RehearsalEvent]())
+	goldentest.Check(t, "verify-schedule", goldentest.JSON[VerifySchedule]())
+	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())
+	goldentest.Check(t, "ingress-move", goldentest.JSON[IngressMove]())
+	goldentest.Check(t, "share", goldentest.JSON[ShareRequest]())
+	goldentest.Check(t, "rotate", goldentest.JSON[RotateResponse]())
+	goldentest.Check(t, "compare", goldentest.JSON[SecretComparison]())
+	goldentest.Check(t, "dry-run-request", goldentest.JSON[DryRunRequest]())
+	goldentest.Check(t, "dry-run-response", goldentest.JSON[DryRunResponse]())
+	goldentest.Check(t, "targets", goldentest.JSON[[]Target]())
+	goldentest.Check(t, "down", goldentest.JSON[DownResponse]())
+	goldentest.Check(t, "stats", goldentest.JSON[Stats]())
+	goldentest.Check(t, "site-authority", goldentest.JSON[SiteAuthority]())
+	goldentest.Check(t, "stats-service", goldentest.JSON[ServiceHistory]())
+	goldentest.Check(t, "stats-node", goldentest.JSON[NodeHistory]())
+	goldentest.Check(t, "webhook-spec", goldentest.JSON[WebhookSpec]())
+	goldentest.Check(t, "deploy-request", goldentest.JSON[DeployRequest]())
+	goldentest.Check(t, "stack-check", goldentest.JSON[StackCheck]())
+	goldentest.Check(t, "stack-volume", goldentest.JSON[StackVolume]())
+	goldentest.Check(t, "egress", goldentest.JSON[Egress]())
+	goldentest.Check(t, "access-update", goldentest.JSON[AccessUpdate]())
+	goldentest.Check(t, "access-updated", goldentest.JSON[AccessUpdated]())
+	goldentest.Check(t, "denial", goldentest.JSON[Denial]())
+	goldentest.Check(t, "deploy-progress", goldentest.JSON[DeployProgress]())
+	goldentest.Check(t, "one-off-spec", goldentest.JSON[OneOffSpec]())
+	goldentest.Check(t, "build", goldentest.JSON[Build]())
+	goldentest.Check(t, "known-tag", goldentest.JSON[KnownTag]())
+	goldentest.Check(t, "build-plan", goldentest.JSON[BuildPlan]())
+	goldentest.Check(t, "tagged-build", goldentest.JSON[TaggedBuild]())
+	goldentest.Check(t, "image-event", goldentest.JSON[ImageEvent]())
+	goldentest.Check(t, "files-spec", goldentest.JSON[FilesSpec]())
+	goldentest.Check(t, "one-off", goldentest.JSON[OneOff]())
+	goldentest.Check(t, "node-check", goldentest.JSON[state.NodeCheck]())
+	goldentest.Check(t, "node-findings", goldentest.JSON[state.NodeFindings]())
+	goldentest.Check(t, "webhook", goldentest.JSON[Webhook]())
 }

@@ -1,208 +1,135 @@
 package api
 
 import (
+	"bufio"
 	"cmp"
 	"context"
-	"fmt"
-	"maps"
+	"encoding/json"
+	"errors"
+	"io"
 	"net/http"
-	"slices"
 	"strconv"
-	"sync"
 	"time"
 
-	"github.com/docker/docker/api/server/httputils"
-
-	"github.com/meshswarm/meshswarm/agent/internal/control"
-	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
 )
 
-// snapshotsTimeout is how long a node may take to list its snapshots of a set.
-const snapshotsTimeout = 15 * time.Second
-
-// snapshotRoutes lists and reads the volume snapshots that nodes store. It works on any manager, even without a leader.
-type snapshotRoutes struct{ server *Server }
-
-func (s snapshotRoutes) source(n *state.Node, set string) (snapshot.Source, error) {
-	m, _ := s.server.cfg.Member()
-	switch {
-	case m.Snapshots == nil:
-		return nil, apierr.NotSupported("snapshots are not supported here")
-	case !n.Answers():
-		return nil, apierr.Conflict("node %s is down", n.Name())
-	}
-	return m.Snapshots(n.ID, set)
+// Snapshot is a snapshot with the nodes that have it.
+type Snapshot struct {
+	snapshot.Header
+	// Nodes has their IDs, the holder's first.
+	Nodes []string `json:"Nodes"`
+	// Spared is set if a failover or restore has used the snapshot, so that retention leaves it.
+	Spared bool `json:"Spared,omitempty"`
+	// Reach has, by node ID, the point to which that node's copy of PostgreSQL's write-ahead log (WAL) can roll the
+	// snapshot forward. Only SnapshotsWithWAL sets it.
+	Reach map[string]snapshot.WALPoint `json:"Reach,omitempty"`
 }
 
-func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
-	_, v, err := s.server.backend.View()
-	if err != nil {
-		return err
-	}
-	reach, err := parseReach(r)
-	if err != nil {
-		return err
-	}
-	all, err := s.find(ctx, v, r.FormValue("volume"), reach)
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, all)
+// SnapshotList has the snapshots of each set, the newest first, and a warning for each node that has not answered.
+type SnapshotList struct {
+	Snapshots []Snapshot `json:"Snapshots"`
+	Warnings  []string   `json:"Warnings,omitempty"`
+	// Spans has, by set, the times that its nodes can restore. Only SnapshotsWithWAL without a limit sets it.
+	Spans map[string][]snapshot.Span `json:"Spans,omitempty"`
 }
 
-// find returns the snapshots that contain a volume, or all snapshots if volume is "". A volume that was removed from
-// its volume set is still in the older snapshots of that set.
-func (s snapshotRoutes) find(
-	ctx context.Context, v state.View, volume string, reach reachQuery,
-) (ownapi.SnapshotList, error) {
-	sets, own := v.VolumeSets(), setsWith(v, volume)
-	if len(own) > 0 {
-		sets = own
-	}
-	ctx, cancel := context.WithTimeout(ctx, snapshotsTimeout)
-	defer cancel()
-	lists := make([]ownapi.SnapshotList, len(sets))
-	var asking sync.WaitGroup
-	for i, set := range sets {
-		asking.Go(func() { lists[i] = s.ofSet(ctx, v, set, reach) })
-	}
-	asking.Wait()
-	all := ownapi.SnapshotList{Snapshots: []ownapi.Snapshot{}, Spans: map[string][]snapshot.Span{}}
-	for _, list := range lists {
-		maps.Copy(all.Spans, list.Spans)
-		all.Warnings = append(all.Warnings, list.Warnings...)
-		all.Snapshots = append(all.Snapshots, slices.DeleteFunc(list.Snapshots,
-			func(x ownapi.Snapshot) bool { return volume != "" && !x.Has(volume) })...)
-	}
-	slices.Sort(all.Warnings)
-	all.Warnings = slices.Compact(all.Warnings)
-	if volume != "" && len(own) == 0 && len(all.Snapshots) == 0 {
-		return all, apierr.NotFound("volume %s has no snapshots in this swarm: the label %s of a service makes "+
-			"them, and --outside FILE reads the off-site ones", volume, state.LabelVolumeCopies)
-	}
-	return all, nil
+// Snapshots asks the nodes for the snapshots that have a volume, or with "" for all.
+func (c Client) Snapshots(ctx context.Context, volume string) (SnapshotList, error) {
+	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume))
 }
 
-// setsWith returns the sets that have a volume of this name. There are several if nodes each have their own. A set that
-// no service uses any more is left out beside one that a service does.
-func setsWith(v state.View, volume string) []*state.VolumeSet {
-	sets, ordinary := v.InPlaceSets(volume), v.VolumeSetOf(volume)
-	if ordinary == nil {
-		return sets
+// ReachEnd stands for the end of the WAL in the request of SnapshotsWithWAL.
+const ReachEnd = "end"
+
+// SnapshotsWithWAL is Snapshots with the Reach of each, up to a time unless that is zero.
+func (c Client) SnapshotsWithWAL(ctx context.Context, volume string, until time.Time) (SnapshotList, error) {
+	reach := ReachEnd
+	if !until.IsZero() {
+		reach = until.UTC().Format(time.RFC3339Nano)
 	}
-	return append(slices.DeleteFunc(sets, func(s *state.VolumeSet) bool { return len(s.Users) == 0 }), ordinary)
+	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume, "reach", reach))
 }
 
-// ofSet asks the holder and the keepers of a set at once, and merges their answers.
-func (s snapshotRoutes) ofSet(
-	ctx context.Context, v state.View, set *state.VolumeSet, reach reachQuery,
-) (list ownapi.SnapshotList) {
-	nodes := slices.DeleteFunc(append([]string{set.Holder}, set.Keepers...),
-		func(id string) bool { return v.Node(id) == nil })
-	headers := make([][]snapshot.Header, len(nodes))
-	errs := make([]error, len(nodes))
-	points := make([]map[string]snapshot.WALPoint, len(nodes))
-	spans := make([][]snapshot.Span, len(nodes))
-	var asking sync.WaitGroup
-	for i, id := range nodes {
-		asking.Go(func() {
-			var src snapshot.Source
-			src, errs[i] = s.source(v.Node(id), set.ID)
-			if errs[i] == nil {
-				headers[i], errs[i] = src.Snapshots(ctx)
-			}
-			if errs[i] == nil && reach.asked {
-				points[i], errs[i] = snapshot.Reaches(ctx, src, headers[i], reach.until)
-			}
-			if errs[i] == nil && reach.asked && reach.until.IsZero() {
-				spans[i], errs[i] = snapshot.Spans(ctx, src, headers[i])
-			}
-		})
-	}
-	asking.Wait()
-	if joined := snapshot.JoinSpans(slices.Concat(spans...)); len(joined) > 0 {
-		list.Spans = map[string][]snapshot.Span{set.ID: joined}
-	}
-	positions := map[string]int{}
-	for i, id := range nodes {
-		if errs[i] != nil {
-			list.Warnings = append(list.Warnings,
-				fmt.Sprintf("the snapshots on node %s are not listed: %v", v.Node(id).Name(), errs[i]))
-		}
-		for _, h := range headers[i] {
-			if slices.Contains(set.Dropped, h.ID) && h.ID != headers[i][0].ID { // it is being deleted
-				continue
-			}
-			if _, seen := positions[h.ID]; !seen {
-				positions[h.ID] = len(list.Snapshots)
-				list.Snapshots = append(list.Snapshots,
-					ownapi.Snapshot{Header: h, Spared: slices.Contains(set.Spared, h.ID)})
-			}
-			x := &list.Snapshots[positions[h.ID]]
-			x.Nodes = append(x.Nodes, id)
-			if point, ok := points[i][h.ID]; ok {
-				if x.Reach == nil {
-					x.Reach = map[string]snapshot.WALPoint{}
-				}
-				x.Reach[id] = point
-			}
-		}
-	}
-	if len(list.Snapshots) == 0 && set.Copy(state.OffSite).Snapshot != "" {
-		list.Warnings = append(list.Warnings,
-			fmt.Sprintf("volume %s has off-site snapshots: --outside FILE lists them", set.Name()))
-	}
-	slices.SortFunc(list.Snapshots, func(a, b ownapi.Snapshot) int { return snapshot.NewestFirst(a.Header, b.Header) })
-	return list
+// ReadSnapshot streams one volume of a snapshot on a node to sink. as is the volume's name in that stream.
+func (c Client) ReadSnapshot(ctx context.Context, volume, id, node, as string, sink snapshot.Sink) error {
+	return c.ReadWithWAL(ctx, volume, id, node, as, snapshot.WALPoint{}, sink)
 }
 
-// read streams one volume of a snapshot from a node, by default the holder. A trailer reports whether it succeeded.
-func (s snapshotRoutes) read(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+// ReadWithWAL is ReadSnapshot with the WAL up to a point of the snapshot's Reach.
+func (c Client) ReadWithWAL(
+	ctx context.Context, volume, id, node, as string, to snapshot.WALPoint, sink snapshot.Sink,
 ) error {
-	_, v, err := s.server.backend.View()
+	query := []string{"id", id, "node", node, "as", as}
+	if to.Index > 0 {
+		query = append(query, "wal", strconv.FormatInt(to.Index, 10))
+	}
+	response, err := c.Do(ctx, http.MethodPost, Path(PathSnapshot, volume, query...), nil)
 	if err != nil {
 		return err
 	}
-	volume, id := vars["name"], r.FormValue("id")
-	var set *state.VolumeSet
-	if sets := setsWith(v, volume); len(sets) == 1 {
-		set = sets[0]
-	} else {
-		all, err := s.find(ctx, v, volume, reachQuery{})
-		if err != nil {
-			return err
-		}
-		if i := slices.IndexFunc(all.Snapshots, func(x ownapi.Snapshot) bool { return x.ID == id }); i >= 0 {
-			set = v.VolumeSet(all.Snapshots[i].Set)
-		}
+	defer response.Body.Close()
+	err = snapshot.Decode(bufio.NewReaderSize(response.Body, snapshot.BlockSize), sink)
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		result := unquote(response.Trailer.Get(ResultTrailer))
+		return errors.New(cmp.Or(result, "the transfer from the manager was interrupted"))
 	}
-	if set == nil {
-		return apierr.NotFound("volume %s has no snapshot %.20q", volume, id)
+	return err
+}
+
+// ImportPass is ImportVolume for a pass, the stream of a volume's files that send writes to a snapshot.Sink. The pass
+// must be of a volume with v's name.
+func (c Client) ImportPass(
+	ctx context.Context, node string, v snapshot.Volume, send func(snapshot.Sink) error,
+) (Imported, error) {
+	labels, _ := json.Marshal(v.Labels) // strings cannot fail
+	return c.importPass(ctx, Path(PathNodeImport, node, "volume", v.Name, "labels", string(labels)), send)
+}
+
+// ImportPath is ImportPass into a directory of the node's machine, which must be missing or empty.
+func (c Client) ImportPath(
+	ctx context.Context, node, volume, dir string, send func(snapshot.Sink) error,
+) (Imported, error) {
+	return c.importPass(ctx, Path(PathNodeImport, node, "volume", volume, "path", dir), send)
+}
+
+// ImportFile is ImportPath for a volume that stands for a single file.
+func (c Client) ImportFile(
+	ctx context.Context, node, volume, file string, send func(snapshot.Sink) error,
+) (Imported, error) {
+	return c.importPass(ctx, Path(PathNodeImport, node, "volume", volume, "path", file, "file", "true"), send)
+}
+
+func (c Client) importPass(ctx context.Context, path string, send func(snapshot.Sink) error) (Imported, error) {
+	r, w := io.Pipe()
+	sent := make(chan error, 1)
+	go func() {
+		sent <- send(snapshot.NewEncoder(w))
+		w.Close() // the node refuses a pass without its end, and removes the volume before it answers
+	}()
+	imported, err := c.importAt(ctx, path, r)
+	r.Close()
+	if cause := <-sent; cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
+		return imported, cause
 	}
-	node, err := control.FindWorkingNode(v, cmp.Or(r.FormValue("node"), set.Holder))
-	if err != nil {
-		return err
+	return imported, err
+}
+
+// CompareStore reports whether a secret describes an off-site store, with the same key and credentials. It sends only
+// the store's fingerprint.
+func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot.OffSite) (bool, error) {
+	path := Path(PathCompareSecret, secret, "store", store.Fingerprint())
+	answer, err := call[SecretComparison](ctx, c, http.MethodPost, path, nil)
+	switch {
+	case StatusOf(err) == http.StatusConflict:
+		return false, nil
+	case err == nil && !answer.Same: // the manager has ignored the fingerprint
+		return false, ErrOldSwarm
 	}
-	src, err := s.source(node, set.ID)
-	if err != nil {
-		return err
-	}
-	names := map[string]string{volume: cmp.Or(r.FormValue("as"), volume)}
-	sink, err := withWAL(ctx, r, src, names, snapshot.NewEncoder(w))
-	if err != nil {
-		return err
-	}
-	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Trailer", ownapi.ResultTrailer)
-	w.WriteHeader(http.StatusOK)
-	result := ownapi.ResultOK
-	if err := snapshot.Restore(ctx, src, id, names, sink); err != nil {
-		result = strconv.QuoteToASCII(fmt.Sprintf("node %s: %.500s", node.Name(), err))
-	}
-	w.Header().Set(ownapi.ResultTrailer, result)
-	return nil
+	return answer.Same, err
+}
+
+// SpareSnapshot protects a snapshot of a volume from deletion by the retention policy.
+func (c Client) SpareSnapshot(ctx context.Context, volume, id string) error {
+	return c.command(ctx, http.MethodPost, Path(PathSpareSnapshot, volume, "id", id))
 }

@@ -3,117 +3,47 @@ package api
 import (
 	"context"
 	"net/http"
-	"time"
-
-	"github.com/docker/docker/api/server/httputils"
-	"github.com/docker/docker/api/types/filters"
-	"github.com/docker/docker/api/types/image"
-	timetypes "github.com/docker/docker/api/types/time"
-
-	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 )
 
-// serveDiskUsage answers ownapi.PathNodeDF.
-func (s *Server) serveDiskUsage(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
-	m, _ := s.cfg.Member()
-	if m.Space == nil {
-		return apierr.Unavailable("this node is in no swarm")
-	}
-	return httputils.WriteJSON(w, http.StatusOK, m.Space.Usage(ctx))
+// DiskUsage is what takes the space of a node's disks, in bytes.
+type DiskUsage struct {
+	// Disks are the file system with the node's data, and the one with its engine's if that is another.
+	Disks  []Disk `json:"Disks"`
+	Images uint64 `json:"Images"`
+	// Containers is what containers have written outside of their volumes.
+	Containers uint64 `json:"Containers"`
+	// BuildCache does not include the layers that images have, too.
+	BuildCache uint64 `json:"BuildCache"`
+	Volumes    uint64 `json:"Volumes"`
+	Snapshots  uint64 `json:"Snapshots"`
+	Logs       uint64 `json:"Logs"`
+	Raft       uint64 `json:"Raft"`
+	// Other is the rest of what is in use on the disks.
+	Other uint64 `json:"Other"`
+	// Reclaimable is about what PruneNode would free without all.
+	Reclaimable uint64 `json:"Reclaimable"`
+	// Warnings say what could not be measured.
+	Warnings []string `json:"Warnings,omitempty"`
 }
 
-// servePrune answers ownapi.PathNodePrune.
-func (s *Server) servePrune(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
-	m, _ := s.cfg.Member()
-	if m.Space == nil {
-		return apierr.Unavailable("this node is in no swarm")
-	}
-	pruned, err := m.Space.Prune(ctx, httputils.BoolValue(r, "all"))
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, pruned)
+// Pruned is the result of PruneNode.
+type Pruned struct {
+	// Freed is by how many bytes the free space has grown. Free is what the fullest disk has left now.
+	Freed uint64 `json:"Freed"`
+	Free  uint64 `json:"Free"`
+	// UsersImages is how many more images all would remove.
+	UsersImages int `json:"UsersImages"`
+	// Errors say what could not be removed.
+	Errors []string `json:"Errors,omitempty"`
 }
 
-// makeRoom frees the node's own caches if its disk is nearly full.
-func (s *Server) makeRoom(ctx context.Context) {
-	if m, _ := s.cfg.Member(); m.Space != nil {
-		m.Space.MakeRoom(ctx)
-	}
+// DiskUsage has a node, which may be "self", measure its disks. Its engine visits every file of its volumes for that.
+func (c Client) DiskUsage(ctx context.Context, node string) (DiskUsage, error) {
+	return Get[DiskUsage](ctx, c, Path(PathNodeDF, node))
 }
 
-// build passes an admin's build to the engine.
-func (s *Server) build(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-	s.makeRoom(ctx)
-	var check func(dockerfile []byte) error
-	if b, ok := s.cfg.StackBuilder.(proxiedBuilder); ok {
-		note, withLogin := addProxyArgs(r, b.ProxyForEngine())
-		if note != "" {
-			w = notedBuild{w, note}
-		}
-		check = func(dockerfile []byte) error { return refuseDeclared(dockerfile, withLogin) }
-	}
-	return s.engine.proxyBuild(ctx, w, r, vars, check)
-}
-
-// pruneImages answers `docker image prune`. The engine would also remove the images that only a stopped service or a
-// rollback needs, which may exist nowhere else.
-func (s *Server) pruneImages(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
-) error {
-	m, _ := s.cfg.Member()
-	if m.Space == nil || r.Method != http.MethodPost {
-		return s.engine.proxy(ctx, w, r, vars)
-	}
-	selects, err := pruneSelector(r.URL.Query().Get("filters"), s.cfg.Now())
-	if err != nil {
-		return apierr.Invalid("%w", err)
-	}
-	report, err := m.Space.PruneImages(ctx, selects)
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, report)
-}
-
-// pruneSelector returns a function that reports whether Docker's filters for pruning select an image.
-func pruneSelector(encoded string, now time.Time) (func(image.Summary) bool, error) {
-	f, err := filters.FromJSON(encoded)
-	if err != nil {
-		return nil, err
-	}
-	if err := f.Validate(map[string]bool{"dangling": true, "label": true, "label!": true, "until": true}); err != nil {
-		return nil, err
-	}
-	onlyUntagged, err := f.GetBoolOrDefault("dangling", true)
-	if err != nil {
-		return nil, err
-	}
-	until, err := untilFilter(f, now)
-	if err != nil {
-		return nil, err
-	}
-	return func(i image.Summary) bool {
-		tagged := onlyUntagged && len(i.RepoTags) > 0
-		tooNew := f.Contains("until") && i.Created > until
-		excluded := f.Contains("label!") && f.MatchKVList("label!", i.Labels)
-		return !tagged && !tooNew && !excluded && f.MatchKVList("label", i.Labels)
-	}, nil
-}
-
-// untilFilter returns the Unix time of the filter until, or 0 without it.
-func untilFilter(f filters.Args, now time.Time) (int64, error) {
-	values := f.Get("until")
-	if len(values) == 0 {
-		return 0, nil
-	}
-	if len(values) > 1 {
-		return 0, apierr.Invalid("more than one until filter specified")
-	}
-	stamp, err := timetypes.GetTimestamp(values[0], now)
-	if err != nil {
-		return 0, apierr.Invalid("invalid filter 'until=%s': %w", values[0], err)
-	}
-	seconds, _, err := timetypes.ParseTimestamps(stamp, 0)
-	return seconds, err
+// PruneNode has a node, which may be "self", remove its build caches and the images that nothing needs. Images that a
+// user has tagged are removed only with all.
+func (c Client) PruneNode(ctx context.Context, node string, all bool) (Pruned, error) {
+	return call[Pruned](ctx, c, http.MethodPost, Path(PathNodePrune, node, "all", flag(all)), nil)
 }

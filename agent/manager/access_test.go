@@ -19,9 +19,9 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // wantAccess has the access of every route of the control port once more: rpc's table of routes says why. A slip there

@@ -14,9 +14,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/sched/assign"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 const (

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // autolockRetry is the pause after a failed attempt to seal the key: until it succeeds, the key may be on disk in

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A manager seals its key as the swarm's state demands, unless that state is older than the key's present lock: then it

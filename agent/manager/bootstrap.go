@@ -8,9 +8,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // MeshSubnet holds the nodes' own addresses in a new swarm. They never reach a kernel, so they come from the reserved

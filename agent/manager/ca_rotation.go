@@ -10,11 +10,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // NewToken makes a join token for the authority with this certificate.

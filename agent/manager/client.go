@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // Caller calls the control port of a manager (rpc.Client).

@@ -1,7 +1,7 @@
 // Package manager is the control plane of one manager of a swarm.
 //
 // New constructs a Manager, and Run runs it (manager.go): the control port (agent/rpc), raft, and while this manager
-// leads, the scheduler (sched), the sessions of the nodes (agent/dispatch), cluster volumes (agent/csi) and the loops
+// leads, the scheduler (sched), the sessions of the nodes (agent/manager/dispatch), cluster volumes (agent/volume/csi) and the loops
 // of this package. A Supervisor (supervisor.go) starts and stops managers as the role in the node's certificate
 // changes, and repairs their storage; the node's tasks and their connections do not notice.
 //
@@ -12,7 +12,7 @@
 //	                      interval
 //	members of raft       raft_members.go: who they are, and at which addresses
 //	promotion, demotion   roles.go has the leader's steps. The node follows its new certificate in agent/identity.go
-//	the CA                ca_rotation.go starts a rotation, agent/dispatch/ca_rotation.go renews the nodes'
+//	the CA                ca_rotation.go starts a rotation, agent/manager/dispatch/ca_rotation.go renews the nodes'
 //	                      certificates, and secrets/ca_rotation.go signs; own_certificate.go renews this manager's
 //	                      when no other can
 //	autolock              autolock.go

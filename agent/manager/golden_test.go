@@ -5,8 +5,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // The messages between nodes keep their form. The routes of the control port are in decisions.
@@ -14,7 +14,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "quorum-request", goldentest.JSON[joinRaftRequest]())
 	goldentest.Check(t, "leader-answer", goldentest.JSON[leaderAnswer]())
 	attach := goldentest.Filled[AttachRequest]()
-	attach.Spec = swarm.TaskSpec{Runtime: swarm.RuntimeNetworkAttachment} // raft/state has all of it
+	attach.Spec = swarm.TaskSpec{Runtime: swarm.RuntimeNetworkAttachment} // state has all of it
 	goldentest.CheckValue(t, "attach-request", goldentest.JSON[AttachRequest](), attach)
 	goldentest.Check(t, "attach-answer", goldentest.JSON[attachAnswer]())
 	goldentest.Check(t, "disconnect-request", goldentest.JSON[disconnectRequest]())

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/volume/lease"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // leases is the leader's end of the leases of volume sets. The leader renews a holder's lease with a promise that no

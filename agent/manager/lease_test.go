@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/agent/volume/lease"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // The leader promises only the holder at its epoch, nobody during a failover, and tells the target how long to wait.

@@ -15,17 +15,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/discovery"
-	"github.com/meshswarm/meshswarm/agent/dispatch"
-	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
-	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
-	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
+	"github.com/meshswarm/meshswarm/agent/manager/discovery"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/agent/site/cert"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone"
+	"github.com/meshswarm/meshswarm/agent/volume/lease"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/raft"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Config is what a manager needs of its node.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/raft"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // SignOwn signs this manager's next certificate, when no other manager could renew the invalid one in id: with the CA's

@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // council is raft as a manager that does not lead sees it, and the leader that it asks.

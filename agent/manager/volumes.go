@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // volumeNames are volumes of the calling node.

@@ -3,7 +3,7 @@ package manager
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestAfterRemoval(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Withdraw removes the calling node from the swarm, if it has joined and never taken part.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )

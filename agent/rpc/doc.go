@@ -33,7 +33,7 @@
 //	the server          server.go; auth.go: who is calling; limits.go, rate_limit.go
 //	reaching a manager  client.go: directly; http_proxy*.go: through an HTTP proxy; tunnel.go: through another
 //	                    manager
-//	joining             join.go; the leader's side is agent/dispatch/joiner.go
+//	joining             join.go; the leader's side is agent/manager/dispatch/joiner.go
 //	relays of the mesh  relay.go decides who may use one
 //
 // The messages themselves belong to the packages that register handlers, above all to dispatch.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // levelHeader has the level that the caller's program supports (state.Level).

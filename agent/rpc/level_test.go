@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Callers send the level that they support. One that is too old gets nothing but the CA's certificate.

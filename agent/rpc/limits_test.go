@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // RaftStream carries raft's connections over the control port. It implements raft.Stream.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/devices"
+	"github.com/meshswarm/meshswarm/state/devices"
 )
 
 func TestDevices(t *testing.T) {

@@ -31,7 +31,7 @@
 //
 // To add a key, decide in keys.go how it is handled, add a file with its golden result to testdata/corpus, and add a
 // row to docs/reference/compose.md. A new habit of Compose also needs cmd/internal/stack/habits.go, and its name in
-// raft/state/project.go. Tests check the manual's table of keys, and load the examples of its pages on sites.
+// state/project.go. Tests check the manual's table of keys, and load the examples of its pages on sites.
 //
 //	UPDATE=1 go test ./cmd/compose -run Corpus
 //	go test ./cmd/compose -run 'AreDocumented|SitesOfTheManual'

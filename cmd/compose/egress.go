@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // egressKey is the key of a service that lists what its tasks may reach outside the swarm. Its value is a list of

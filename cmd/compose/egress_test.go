@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // egressOf loads files, and returns the label of the service or job web, "-" without one, or the error.

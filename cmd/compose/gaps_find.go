@@ -12,8 +12,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"go.yaml.in/yaml/v4"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // written is a value as the files have it.

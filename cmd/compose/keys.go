@@ -13,7 +13,7 @@ import (
 	"github.com/docker/go-connections/nat"
 	"go.yaml.in/yaml/v4"
 
-	"github.com/meshswarm/meshswarm/internal/lib/spelling"
+	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
 // keySupport says what happens to a key of a service in a swarm. Its texts complete a sentence that begins with the

@@ -20,7 +20,7 @@ import (
 	"github.com/google/shlex"
 	"github.com/sirupsen/logrus"
 
-	"github.com/meshswarm/meshswarm/agent/keyfile"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 )
 
 const (

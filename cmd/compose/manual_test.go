@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 )
 
 // The kinds of handling in the table of keys. The code does not distinguish "translated" from "supported".

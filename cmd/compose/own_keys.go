@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/meshswarm/meshswarm/internal/lib/spelling"
+	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
 // Compose accepts any key with "x-", anywhere. One of ours that is misplaced or misspelled would leave a service

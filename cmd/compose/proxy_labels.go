@@ -9,7 +9,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // noteProxyLabels points out labels for Traefik or caddy-docker-proxy. It suggests sites only if it understands all of

@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 )
 
 // fates are the possible treatments of a key, the worst first.

@@ -10,8 +10,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Rules are the managers' validations of single specs, which do not depend on the swarm's state. If they refuse a spec,

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/lib/spelling"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/spelling"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // The keys of a site in the long form, by the kind of their values. Every key except those in siteRoute stands for an

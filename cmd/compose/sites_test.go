@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // sitesIn loads files 0.yaml, 1.yaml, …, and returns the first service's sites and the notes, or the error.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/meshswarm/meshswarm/agent/keyfile"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 )
 
 // The keys of a swarm reach a task only as secrets. Configs, variables and labels are shown to more users, and are

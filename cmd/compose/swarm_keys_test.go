@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/keyfile/keyfiletest"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile/keyfiletest"
 )
 
 func TestSwarmKeysAreOnlySecrets(t *testing.T) {

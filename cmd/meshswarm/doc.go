@@ -27,7 +27,7 @@
 //   - Shell completion mostly follows from the usage texts. Fixed values of a flag go into
 //     cmd/internal/completion/complete_values.go.
 //   - The columns of a table are in the file that prints it. What the docker command lists comes from the API
-//     (agent/internal/control).
+//     (agent/manager/control).
 //   - Add a test to testdata/script. The scripts run against a stand-in for a node, which records the requests.
 //
 // The scripts' expected output and docs/reference/commands.md are generated. Rewrite them, and read the diff:

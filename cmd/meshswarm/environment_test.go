@@ -10,12 +10,12 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 )
 
 // variables are the environment variables that the program reads. honoured sets one and reports whether that has its
@@ -119,7 +119,7 @@ func TestReleasedEnvironment(t *testing.T) {
 	releasedtest.Check(t, "environment", today, func(string, string) bool { return true }) // the words may change
 	for _, name := range releasedtest.Literals(t, "../..",
 		regexp.MustCompile(`^(COMPOSE|DOCKER|MESHSWARM|XDG)_[A-Z_]*[A-Z]$`)) {
-		onlyForTests := strings.HasPrefix(name, "MESHSWARM_TEST_") // internal/runner is no part of the program
+		onlyForTests := strings.HasPrefix(name, "MESHSWARM_TEST_") // tools/testrunner is no part of the program
 		if !tried[name] && !onlyForTests {
 			t.Errorf("the sources name the variable %s: add it to variables, so that the next release records it", name)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/docker/cli/cli/config"
 	"github.com/docker/cli/cli/context/store"
 
-	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 

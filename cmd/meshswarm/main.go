@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/contexts"
 	"github.com/meshswarm/meshswarm/cmd/internal/dashboard"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
-	"github.com/meshswarm/meshswarm/cmd/internal/manual"
+	manual "github.com/meshswarm/meshswarm/cmd/internal/manpage"
 	"github.com/meshswarm/meshswarm/cmd/internal/network"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/notify"

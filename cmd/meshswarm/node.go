@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/parent"
+	"github.com/meshswarm/meshswarm/agent/node/parent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/doctor"
 	"github.com/meshswarm/meshswarm/cmd/internal/lab"
@@ -15,13 +15,13 @@ import (
 
 	// They run the processes beside and in containers before the other packages are initialized: the shims of the
 	// built-in engine, gVisor's, those that copy files, and the command "sandbox". The node's parent is one, too.
-	_ "github.com/meshswarm/meshswarm/agent/engine/archive/early"
-	_ "github.com/meshswarm/meshswarm/agent/engine/early"
-	_ "github.com/meshswarm/meshswarm/agent/engine/runsc/early"
-	_ "github.com/meshswarm/meshswarm/agent/parent/early"
-	_ "github.com/meshswarm/meshswarm/agent/sandbox/early"
-	_ "github.com/meshswarm/meshswarm/agent/secretenv/early"
-	_ "github.com/meshswarm/meshswarm/cmd/internal/slim"
+	_ "github.com/meshswarm/meshswarm/cmd/meshswarm/early/archive"
+	_ "github.com/meshswarm/meshswarm/cmd/meshswarm/early/gvisor"
+	_ "github.com/meshswarm/meshswarm/cmd/meshswarm/early/parent"
+	_ "github.com/meshswarm/meshswarm/cmd/meshswarm/early/sandbox"
+	_ "github.com/meshswarm/meshswarm/cmd/meshswarm/early/secretenv"
+	_ "github.com/meshswarm/meshswarm/cmd/meshswarm/early/shim"
+	_ "github.com/meshswarm/meshswarm/cmd/meshswarm/early/slim"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/manual"
+	manual "github.com/meshswarm/meshswarm/cmd/internal/manpage"
 )
 
 // TestReference: docs/reference/commands.md has the content of the commands' help. UPDATE_SCRIPTS=1 rewrites it.

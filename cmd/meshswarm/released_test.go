@@ -11,8 +11,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/manual"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	manual "github.com/meshswarm/meshswarm/cmd/internal/manpage"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 )
 
 // TestReleasedCommands: every command and flag of a released version, even hidden ones, still has all of its names and

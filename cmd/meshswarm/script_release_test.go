@@ -16,9 +16,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
-	"github.com/meshswarm/meshswarm/internal/lib/compattest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/compattest"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestLastReleaseScripts runs the scripts of the last release, from git's history, with today's program. Unlike those

@@ -10,7 +10,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
-	"github.com/meshswarm/meshswarm/internal/lib/compattest"
+	"github.com/meshswarm/meshswarm/internal/testing/compattest"
 )
 
 // replay runs a release's script, and checks only what a user's script can rely on:

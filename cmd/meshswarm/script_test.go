@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/completion"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
 )
 
 // takeSnapshot is the scripts' command snapshot. Files must have content, of at most one block.

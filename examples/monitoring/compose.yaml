@@ -1,6 +1,6 @@
 # Prometheus, which scrapes the swarm's metrics from the manager that it runs on, and evaluates the alert rules.
 #
-#     go run ./integration/images/load meshswarm-example/prometheus:1     # Debian's Prometheus as an image
+#     go run ./integration/internal/images/load meshswarm-example/prometheus:1     # Debian's Prometheus as an image
 #     meshswarm swarm update --metrics 9465
 #     meshswarm deploy -c examples/monitoring/compose.yaml monitoring
 #

@@ -15,7 +15,7 @@ import (
 	imagetypes "github.com/docker/docker/api/types/image"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 var (

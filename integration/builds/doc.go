@@ -13,14 +13,14 @@
 // Two of its files are not in the context. setup.sh runs there first, and makes what an archive cannot hold. listing is
 // the result; a case has none if that depends on Debian's binaries, and then Docker's result is the reference.
 //
-//	make build && go run ./integration/images/load -make meshswarm-example/{shell,apt,languages}:1
+//	make build && go run ./integration/internal/images/load -make meshswarm-example/{shell,apt,languages}:1
 //	go test ./integration/builds -run Dockerfiles/heredoc -args -builders native
 //	go test ./integration/builds -run Dockerfiles -args -builders docker -update   # write the listings
 //
 // The listings agree with BuildKit 0.25.2, and those without `newer` also with Docker 20.10. They are Docker's recorded
 // answers, so only `make test-long` has Docker build those cases again.
 //
-// The base images are those of integration/images. Python, PHP, make, apt, dpkg and useradd are Debian's. The C
+// The base images are those of integration/internal/images. Python, PHP, make, apt, dpkg and useradd are Debian's. The C
 // compiler tcc stands in for Go's, shell scripts for npm and Composer, and busybox for the usual commands. The packages
 // that apt installs are made by testdata/server.sh. Docker keeps its build cache, as after any build.
 //

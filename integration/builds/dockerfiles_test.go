@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"github.com/meshswarm/meshswarm/integration/images"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 var update = flag.Bool("update", false, "write what Docker builds into the cases that have a listing")

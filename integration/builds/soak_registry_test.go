@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // registryAddr is where each machine reaches the registry. Engines need no TLS for a loopback address.

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 var deploys = flag.Int("deploys", 12, "how many deploys TestSoak makes; 60 would fill its disks")

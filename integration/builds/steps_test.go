@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/images"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // ran returns the names of the steps that have printed "ran NAME".

@@ -18,11 +18,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/acmetest"
-	"github.com/meshswarm/meshswarm/integration/dnstest"
-	"github.com/meshswarm/meshswarm/integration/images"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/site/acmetest"
+	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 var kills = flag.Int("kills", 1, "how many leaders TestCertificates kills in the middle of an order")

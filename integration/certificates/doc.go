@@ -1,5 +1,5 @@
 // Package certificates tests that sites get, renew and keep their certificates. The CA is Pebble, which
-// integration/acmetest runs in the test's process; no test contacts a public CA.
+// agent/site/acmetest runs in the test's process; no test contacts a public CA.
 //
 // By default one leader is killed in the middle of an order. To kill more:
 //

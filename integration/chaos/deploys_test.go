@@ -17,14 +17,14 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/load"
-	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/integration/internal/load"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 var operations = flag.Int("operations", 6, "random operations of TestDeployModel, and rounds of TestDeployOracle")

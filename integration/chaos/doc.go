@@ -13,5 +13,5 @@
 // projectOperations. What it has to result in goes into recordDeploy, or into obstacles if it has to be refused. The
 // test needs root, git and an image:
 //
-//	go run ./integration/images/load -make meshswarm-example/shell:1
+//	go run ./integration/internal/images/load -make meshswarm-example/shell:1
 package chaos

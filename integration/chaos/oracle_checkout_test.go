@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // checkout is a project in a git repository. It records what the test has written, and never reads it back.

@@ -19,8 +19,8 @@ import (
 	"github.com/opencontainers/image-spec/specs-go"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/meshswarm/meshswarm/integration/images"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // outageKind is how a registry fails.

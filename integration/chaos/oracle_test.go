@@ -14,8 +14,8 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // oracleFile is a project with each kind of input. Whatever tasks can see of them is below /app, in /run/secrets, or in

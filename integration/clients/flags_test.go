@@ -11,9 +11,9 @@ import (
 
 	"github.com/google/shlex"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // serviceFlag is a flag of `service create`, the corresponding one of `service update`, and their effects.

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/secretdriver"
-	"github.com/meshswarm/meshswarm/agent/secretdriver/secretdrivertest"
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/secrets/secretdriver"
+	"github.com/meshswarm/meshswarm/secrets/secretdriver/secretdrivertest"
 )
 
 // TestSecretDriver: a plugin provides a secret's value, separately for each task, and the swarm does not store it. The

@@ -8,8 +8,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
-	"github.com/meshswarm/meshswarm/internal/lib/compattest"
+	"github.com/meshswarm/meshswarm/internal/testing/compattest"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 )
 
 const acceptedFile = testdata + "accepted.txt"

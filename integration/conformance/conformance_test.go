@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // shortForm reports whether the run has to be quick.

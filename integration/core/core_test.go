@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/load"
+	"github.com/meshswarm/meshswarm/integration/internal/load"
 )
 
 // The published port and the number of replicas of the service web in testdata/compose.yaml.
@@ -205,7 +205,7 @@ func (s shop) deploy(t *testing.T, version string) {
 	}
 }
 
-// probe runs a command of integration/probe in the task of the service client.
+// probe runs a command of integration/internal/probe in the task of the service client.
 func (s shop) probe(t *testing.T, args ...string) string {
 	t.Helper()
 	return strings.TrimSpace(s.On(t, 1, append([]string{"exec", "shop_client", "/probe"}, args...)...))

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestLargeRecovery loses every node of a swarm with a history of large deploys, and restores it as the manual says.

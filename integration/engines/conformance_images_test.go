@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/opencontainers/go-digest"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 )
 
 // conformanceImage is images.Shell with the directories /www, of root, and /owned, of www-data. Each has a file.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestMixedSwarm: a node with Docker, one with Podman and one that runs containers itself form a swarm. Each has an

@@ -14,7 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"gvisor.dev/gvisor/pkg/erofs"
 
-	"github.com/meshswarm/meshswarm/agent/engine/images"
+	images "github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 // tarOf returns an archive with files. The one called link is a hard link to the file that its content names.

@@ -8,6 +8,6 @@
 // The tests need root, nft and oauth2-proxy (scripts/tools.sh), the last release (scripts/released.sh), and the files
 // of these images. The nodes use their built-in engines.
 //
-//	go run ./integration/images/load -make meshswarm-example/{shell,nginx,postgres,prometheus,servers}:1
+//	go run ./integration/internal/images/load -make meshswarm-example/{shell,nginx,postgres,prometheus,servers}:1
 //	go test ./integration/guards -run . -timeout 0 -v
 package guards

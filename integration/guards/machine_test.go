@@ -5,7 +5,7 @@ import (
 	"os/exec"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // unpack returns a directory with the files of an image, for programs that run on a machine, outside the swarm.

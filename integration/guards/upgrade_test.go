@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // openRoutes are those of the shop that 0.6 serves to everybody, although their place or name suggests otherwise.

@@ -14,7 +14,7 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // refusal runs a command that has to fail, and checks its one sentence. Reports of progress may come before it.

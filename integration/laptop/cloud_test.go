@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // moveToClouds gives each server a private network of its own, and maps its public address 1:1 to its private one.

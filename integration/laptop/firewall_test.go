@@ -3,7 +3,7 @@ package laptop
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestClosedPorts adds a machine whose firewall rejects two ports, as Oracle's images do, and drops the packets to a

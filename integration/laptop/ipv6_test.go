@@ -8,7 +8,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 const (

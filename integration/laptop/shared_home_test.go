@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestSharedHome has two clones of an image with one home directory. Its file system does not show that it is shared,

@@ -16,9 +16,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/acmetest"
+	"github.com/meshswarm/meshswarm/agent/site/acmetest"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
 )
 
 // The servers that the machines reach by HTTPS, at the laptop's address. httptest's certificate covers these names.

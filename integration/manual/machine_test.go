@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // machine is a host on which the reader types commands.

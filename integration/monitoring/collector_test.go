@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // counting is a task's script. It numbers its lines in color, and every fiftieth exceeds rsyslog's default limit.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 var picture = flag.String("picture", "", "have TestDashboard write the README's picture to this file, and nothing else")

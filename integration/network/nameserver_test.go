@@ -10,7 +10,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // manyAddrs is the number of addresses of many.example.test: too many for a datagram.

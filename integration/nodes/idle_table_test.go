@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 )
 
 // The candidates of BenchmarkIdle.

@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/load"
+	"github.com/meshswarm/meshswarm/integration/internal/load"
 )
 
 var smallLasts = flag.Duration("lasts", 30*time.Minute, "how long BenchmarkSmallMachines deploys and sends requests")

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestStarvedNode gives a worker no processor time, as an overloaded machine does. The leader waits longer for it than

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // With defaultSeed, three cuts come right after the installation, right after the deploy, and during the writes.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/health"
 )
 
 // swarm is a manager, a worker and a laptop, with the writes that they have acknowledged.

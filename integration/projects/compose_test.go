@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // withCompose returns a trial with a docker-compose program.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // projectsInCI cover builds, a migration, a database in the checkout, shared directories and every kind of mount.

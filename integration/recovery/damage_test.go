@@ -14,9 +14,9 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // flipInTail damages the record of node1's raft.tail that ends with an entry, and reports whether there is one.

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestWorkersAlone: while no manager is up, names, VIPs and published ports still work, even on a worker whose agent

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 )
 
 const archiverAddr = "127.0.0.69"

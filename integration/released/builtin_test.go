@@ -18,11 +18,11 @@ import (
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
+	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 func TestMain(m *testing.M) { lab.Main(m) }

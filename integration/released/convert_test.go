@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestReleasedImagesConvert: a released node changes to the native runtime and back. Its images keep their IDs, and

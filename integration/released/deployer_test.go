@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/dnstest"
+	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 )
 
 const (

@@ -19,10 +19,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // holder is the manager that scripts/released-holder.sh has left, with the servers that it talks to.

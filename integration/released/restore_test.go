@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 )
 
 // restore fills a data directory from the newest state backup in the store that the external file conf describes.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 var applicationsOn = flag.String("applications-on", string(emulated), "the runtime of TestApplications")

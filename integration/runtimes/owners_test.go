@@ -7,9 +7,9 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // ownerProbes run the cases of testdata/owners.sh. With emulated users, their flags give the files to a user whom one

@@ -11,9 +11,9 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // postgresWithPassword takes its password from a variable alone, and asks each client for it.

@@ -14,8 +14,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	product "github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // newSimulation makes managers and nodes, but does not start them.

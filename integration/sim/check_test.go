@@ -6,8 +6,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign/assigntest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // checkAll checks the state after the scenario.

@@ -13,8 +13,8 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/raft/state"
+	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // How long the simulated steps take at most; at least half of that.

@@ -16,8 +16,8 @@ import (
 
 	product "github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // manager is one of the swarm's managers, over several lives.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // nodesEnv has the socket on which the process with the managers waits for the one with the nodes.

@@ -11,9 +11,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"go.uber.org/goleak"
 
-	"github.com/meshswarm/meshswarm/internal/lib/lag"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/lag"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

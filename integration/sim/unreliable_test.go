@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // unreliable has the nodes whose running tasks are unknown: those that the scenario has ever made unreachable, and

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // maxComplaints limits the violations that an auditor records. The first ones are the most useful.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // standInGPU gives a host a CDI spec in the form of NVIDIA's, with /dev/zero as the GPU, a library and a hook.

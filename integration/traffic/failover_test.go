@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/dnstest"
-	"github.com/meshswarm/meshswarm/integration/images"
+	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 const (

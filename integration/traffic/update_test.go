@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/load"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/integration/internal/load"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestUpdateLosesNothing is the promise about updates. Requests over new and persistent connections go through the VIP

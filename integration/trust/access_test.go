@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/secrets"
 )

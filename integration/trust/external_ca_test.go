@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/cfssl/cfssltest"
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/secrets/cfssl/cfssltest"
 )
 
 // TestExternalCA changes the swarm's CA to an external one with the docker command, and lets a node join with it. While

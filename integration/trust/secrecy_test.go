@@ -21,9 +21,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // TestSecrecy: join tokens appear only in responses to requests for them, and secrets and configs only in their tasks.

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/engine/userns"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // TestEngineGoesBack: while a node of the last release holds the swarm at its level, this program writes nothing to a

@@ -18,9 +18,9 @@ import (
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/load"
+	"github.com/meshswarm/meshswarm/integration/internal/load"
 )
 
 // client runs the probe in tasks. stop creates the file /flags/NAME, and returns their output when they have ended.

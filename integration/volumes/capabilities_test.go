@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 )
 
 // With a range of IDs, a task whose user has the account's UID overrides file permissions only for a closed bind mount

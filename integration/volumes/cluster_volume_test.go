@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/csi/csitest"
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/agent/volume/csi/csitest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 

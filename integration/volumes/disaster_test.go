@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // builtShop has only built images. Its paths are sent as they would be from a laptop.

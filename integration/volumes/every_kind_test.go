@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // everyKind keeps its data as public projects do: three PostgreSQL servers miss their volumes, and MariaDB has a

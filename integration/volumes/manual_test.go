@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 const (
@@ -43,7 +43,7 @@ var elsewhere = map[string]string{
 	"Cluster volumes in Compose files":     "TestClusterVolumes",
 	"Dump a database before each snapshot": "TestCommandBeforeSnapshot",
 	"Protect backups against deletion":     "a command of AWS",
-	"Return to a point in time":            "TestOperations in integration/copies",
+	"Return to a point in time":            "TestOperations in integration/replication",
 	"Verify that the backups restore":      "TestVerify",
 	"Back up the state to a file":          "integration/recovery",
 	"Repair the only manager":              "integration/recovery",

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // These are the last steps of TestFailover. No snapshot is due in them, so only final ones can have the writes.

@@ -16,11 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/images"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // verifiedStack has PostgreSQL on a worker. In a rehearsal, its container has no network and no bind mount, and a file

@@ -9,7 +9,7 @@ import (
 
 	wg "golang.zx2c4.com/wireguard/device"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 // TestPassiveKeepalive (paper, 6.5): a side that has got data and has none sends a keepalive after 10 s. Then both are

@@ -13,7 +13,7 @@ import (
 	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 // TestPadding: both devices make datagrams of the same size from a packet, also around and beyond the MTU.

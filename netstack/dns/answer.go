@@ -16,7 +16,7 @@ const (
 	// safe, and already save nearly all repeated queries.
 	ttlVIP = 5
 	// ttlTask is the TTL of a task's own address, which goes away with the task. A task that stops waits that long for
-	// its clients (nameTime in agent/internal/node/dataplane): change both.
+	// its clients (nameTime in agent/node/dataplane): change both.
 	ttlTask = 1
 	// maxAnswers bounds the records of one reply. No client would accept the reply for a service with thousands of
 	// tasks.

@@ -7,7 +7,7 @@
 // node, merges identical concurrent queries. ResolvConf follows the host's list of name servers.
 //
 // answer.go builds the answers and sets their TTL, and names.go decides what a name means. Which names exist is decided
-// in agent/internal/node/dataplane/tables.go. filter.go connects a server to its clients' egress lists.
+// in agent/node/dataplane/tables.go. filter.go connects a server to its clients' egress lists.
 //
 // The package does not know where packets go: its caller opens the sockets, and dials the name servers.
 //

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/raft"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // waitFor is the longest time that a test waits for something.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Proposer is a cluster of one without raft: it applies batches to a store at growing indexes. Safe for concurrent use.

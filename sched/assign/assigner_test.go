@@ -15,8 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign/assigntest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // listener is a node that assembles its assignments from updates.

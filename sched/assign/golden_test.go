@@ -8,8 +8,8 @@ import (
 	"io"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // TestGolden: leaders and nodes of released versions can read each other's shares.

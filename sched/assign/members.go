@@ -3,7 +3,7 @@ package assign
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Members returns what a node with a task in a network would be told about its services and endpoints, without their

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Network returns the entry of a network in the assignments of nodes. The network must have its subnets.

@@ -8,8 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign/assigntest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // TestPatch: whatever happens in the store, applying the difference to a node's assignments results in the new ones,

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/portrange"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
 // Rows have their lists of ports in the short form of package portrange. A Set unpacks them.

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"net/netip"
 
-	"github.com/meshswarm/meshswarm/internal/portrange"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
 // Set assembles a node's assignments from the updates that it receives: rows for this node only, and shares of the

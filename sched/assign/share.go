@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/klauspost/compress/flate"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // share is an update of a topic for all nodes that listen to it, encoded and compressed once for all of them. Its rows

@@ -3,7 +3,7 @@ package assign
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Subscription records what a node has received from an Assigner. Its methods must be called by one goroutine at a

@@ -7,10 +7,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/portrange"
-	"github.com/meshswarm/meshswarm/internal/stackvolume"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	stackvolume "github.com/meshswarm/meshswarm/state"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
 // taskBody is a task as its own node receives it, with its spec and the service's labels and credentials.
@@ -37,7 +37,7 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 		b.auth = s.RegistryAuth
 		b.former = s.FormerPorts[t.SpecVersion]
 		if b.revision != nil && !s.PendingDelete {
-			b.discards = stackvolume.InTheWay(v.Node(t.NodeID), t, b.revision.Spec.ContainerSpec, b.labels)
+			b.discards = stackvolume.DiscardsInTheWay(v.Node(t.NodeID), t, b.revision.Spec.ContainerSpec, b.labels)
 		}
 		if b.auth != "" && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
 			b.auth = "" // the registry of a hook, or of an earlier spec, must not get the credentials

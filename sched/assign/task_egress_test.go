@@ -3,8 +3,8 @@ package assign
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // A task of any kind and revision gets its service's present list, and gets it again when the confinement changes.

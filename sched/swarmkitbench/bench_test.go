@@ -19,8 +19,8 @@ import (
 	"github.com/moby/swarmkit/v2/manager/state/store"
 
 	"github.com/meshswarm/meshswarm/raft/rafttest"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 var (

@@ -3,7 +3,7 @@ package volumeset
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // The swarm's backup also covers kept volumes: the unnamed volumes that a slot keeps for its next task. Their set

@@ -3,7 +3,7 @@ package volumeset
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Without returns a copy of a set without the volumes that are removed with their stack, or nil if it has none of them.

@@ -3,8 +3,8 @@
 //
 // A Planner reads one view of the store and returns changes. It does no I/O and remembers nothing, so a new leader
 // continues where the old one stopped. Package sched runs it between its passes, and stops and places the tasks. The
-// nodes move the data and enforce the leases (agent/internal/volume).
+// nodes move the data and enforce the leases (agent/volume).
 //
-// The stored object is in raft/state/volumeset.go. The labels that request replication are in
-// raft/state/copy_policy.go, and raft/state/service_volumes.go finds the volumes of a service.
+// The stored object is in state/volumeset.go. The labels that request replication are in
+// state/copy_policy.go, and state/service_volumes.go finds the volumes of a service.
 package volumeset

@@ -6,9 +6,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // If the snapshot before a new image or before pre_start hooks fails, they do not run. The old tasks keep serving, and

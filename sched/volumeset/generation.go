@@ -1,6 +1,6 @@
 package volumeset
 
-import "github.com/meshswarm/meshswarm/raft/state"
+import "github.com/meshswarm/meshswarm/state"
 
 // recoveryLead is more epochs than a replaced swarm will go through.
 const recoveryLead = 1000

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // A set in place (state.VolumeSet.InPlace) backs up what an ordinary set cannot have: a volume whose name other nodes

@@ -5,7 +5,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // selection is what a node's sets in place should have.

@@ -3,7 +3,7 @@ package volumeset
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A volume passes between an ordinary set and one in place when its service changes, as from one replica to several. It

@@ -3,7 +3,7 @@ package volumeset
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A move takes all volumes of a service along, whichever the user has named. They move in one set where they can.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // severalVolumes refuses to move a name that is on several nodes. Each may have live data, as for a global service.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // A set gets an unscheduled snapshot when a user asks for one, before a service that mounts it runs another image, and

@@ -5,8 +5,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/database"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	database "github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // recordUse stores what the holder and `status` have to know about the services of a set.

@@ -10,7 +10,7 @@ tagged() {
 
 other_modules() {
   local failed=0
-  (cd dist && gotest .) || failed=1
+  (cd tools/dist && gotest .) || failed=1
   (cd integration/bench && go build ./... && gotest ./...) || failed=1
   (cd sched/swarmkitbench && go test -vet=off -run '^$' -bench /1000x1000-service -benchtime 1x) || failed=1
   return $failed
@@ -21,9 +21,9 @@ other_modules() {
 fuzz() {
   local target failed=0 inputs=5000x
   [ "$plan" != long ] || inputs=100000x
-  for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/internal/node/fdpass:FuzzParseRights \
-    mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan \
-    internal/checkout:FuzzWalk internal/lib/pgwal:FuzzRead internal/snapshot:FuzzWAL; do
+  for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare internal/fdpass:FuzzParseRights \
+    mesh/device:FuzzMessages agent/snapshot:FuzzManifest engine/build/dockerfile:FuzzPlan \
+    state/projectfiles:FuzzWalk agent/snapshot/pgwal:FuzzRead agent/snapshot:FuzzWAL; do
     gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime "$inputs" -fuzzminimizetime 100x || failed=1
   done
   return $failed
@@ -32,13 +32,13 @@ fuzz() {
 seeds() {
   local count=100
   [ "$plan" != long ] || count=500
-  gotest -run '^TestSeeds$' ./agent/internal/swarmtest -args -seeds $count
+  gotest -run '^TestSeeds$' ./integration/swarmtest -args -seeds $count
 }
 
 data_seeds() {
   local count=30
   [ "$plan" != long ] || count=200
-  gotest -run '^TestDataSeeds$' ./agent/internal/swarmtest -args -seeds $count
+  gotest -run '^TestDataSeeds$' ./integration/swarmtest -args -seeds $count
 }
 
 # These run on Debian 13: the quick start and the conformance suite with its engines, and the command for Windows.
@@ -94,10 +94,10 @@ linters &
 stage builds gotest ./integration/builds
 stage projects gotest ./integration/projects
 stage systemd gotest -skip "$trixie" ./integration/systemd
-prepare server-images go run ./integration/images/load -make meshswarm-example/{prometheus,rabbitmq,servers}:1
+prepare server-images go run ./integration/internal/images/load -make meshswarm-example/{prometheus,rabbitmq,servers}:1
 if command -v micromamba >/dev/null; then
-  prepare newest-image go run ./integration/images/load meshswarm-example/postgres-newest:1 # labs have no network
-  stage newest-postgres gotest ./integration/copies -run Faults/WAL -args -postgres newest -seed 2
+  prepare newest-image go run ./integration/internal/images/load meshswarm-example/postgres-newest:1 # labs have no network
+  stage newest-postgres gotest ./integration/replication -run Faults/WAL -args -postgres newest -seed 2
   stage newest-recipes gotest ./integration/volumes -run 'Recipes|EveryKindOfData' -args -newest-postgres
 fi
 MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone|$trixie" "${together[@]}"

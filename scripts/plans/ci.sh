@@ -35,7 +35,7 @@ other_units() {
   gotest -p 3 -parallel 8 "${skipped[@]}" || failed=1
   mapfile -t unraced < <(printf '%s\n' "${engines[@]}" | grep -vxF "$changed") # the stage race runs the others
   [ ${#unraced[@]} = 0 ] || gotest -parallel 8 "${unraced[@]}" || failed=1
-  (cd dist && gotest .) || failed=1
+  (cd tools/dist && gotest .) || failed=1
   return $failed
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/cli/cli/context/store"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"

@@ -14,11 +14,11 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/access"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const auditTable = "table {{.Time}}\t{{.Who}}\t{{.From}}\t{{.Node}}\t{{.Action}}\t{{.Object}}\t{{.Result}}"

@@ -9,9 +9,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/reach"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // outside is the swarm as the user's computer sees it.

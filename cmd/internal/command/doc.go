@@ -11,7 +11,7 @@
 //	--host, --context  host.go, host_context.go; host_current.go: the current swarm; paths.go: the default sockets
 //	ssh                host_ssh.go: one login carries all connections of a command, and ends with Program.Run;
 //	                   host_login.go runs ssh; host_key.go remembers keys; host_stdio.go is the far end
-//	several managers   host_failover.go; their port for users is in agent/api/users_server.go
+//	several managers   host_failover.go; their port for users is in agent/apiserver/users_server.go
 //	output             list.go, inspect.go, help.go; prompt.go asks the user
 //	wrong commands     suggest.go: typing errors; suggest_docker.go: what replaces a command of Docker or Compose
 //

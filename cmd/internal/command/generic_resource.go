@@ -10,7 +10,7 @@ import (
 	"github.com/docker/cli/opts"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/devices"
+	"github.com/meshswarm/meshswarm/state/devices"
 )
 
 // checkGenericResource validates flags whose values are KIND=NUMBER or KIND=NAME.

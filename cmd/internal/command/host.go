@@ -15,10 +15,10 @@ import (
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/reason"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // dialTimeout limits a TCP connection with its handshake.

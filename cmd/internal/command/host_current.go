@@ -15,7 +15,7 @@ import (
 	"github.com/moby/sys/atomicwriter"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
 )
 
 // NoContext is the docker command's word for no context.

@@ -11,9 +11,9 @@ import (
 	"github.com/libp2p/go-yamux/v5"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // `meshswarm dial-stdio` is the far end of a login. When it has reached its node it writes a greeting, which separates

@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // TestClientAsksForReasons: a manager sends the reasons of a service's update only if the client asks for them.

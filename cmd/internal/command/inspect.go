@@ -18,7 +18,7 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // InspectUsage is the help of --format for commands that print objects.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 )
 
 // checkRole refuses a command that changes something, if the user of an access file may not run it. It also warns if

@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Version is the version of this binary. Package main sets it before it runs a command.
@@ -21,7 +21,7 @@ type versionInfo struct {
 	Version, GoVersion, Os, Arch string
 	// Node is the version of the node that answers, "" if there is none.
 	Node, APIVersion string
-	// Level and Handover tell a node whether this binary can take over from it in an upgrade (agent/program).
+	// Level and Handover tell a node whether this binary can take over from it in an upgrade (agent/node/binary).
 	Level, Handover int
 }
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/docker/docker/client"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // managerThat returns a client of a manager that answers pings, and leaves other requests to answer.

@@ -13,8 +13,8 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // story is a swarm with the service web and one task, which a function changes according to the time since the start.

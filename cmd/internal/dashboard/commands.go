@@ -14,11 +14,11 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/cmd/dashboard"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	dashboard "github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // pageCommands implements dashboard.Commands: it runs the commands of this program, with the manager that the page

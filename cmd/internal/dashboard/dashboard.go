@@ -1,4 +1,4 @@
-// Package dashboard is the command that serves cmd/dashboard, and runs the page's actions as commands.
+// Package dashboard is the command that serves cmd/internal/dashboard/server, and runs the page's actions as commands.
 package dashboard
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/cmd/dashboard"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	dashboard "github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
 )

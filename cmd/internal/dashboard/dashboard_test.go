@@ -12,8 +12,8 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/cmd/dashboard"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	dashboard "github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/internal/hostdevices"
-	"github.com/meshswarm/meshswarm/internal/lib/account"
+	"github.com/meshswarm/meshswarm/engine/hostdevices"
+	"github.com/meshswarm/meshswarm/internal/account"
+	"github.com/meshswarm/meshswarm/state/devices"
 )
 
 // checkDeviceGroups finds the groups of devices that the account has joined since its node was started.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/creack/pty"
 
-	"github.com/meshswarm/meshswarm/internal/hostdevices"
+	"github.com/meshswarm/meshswarm/engine/hostdevices"
 )
 
 func TestLateGroups(t *testing.T) {

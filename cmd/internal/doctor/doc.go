@@ -8,5 +8,5 @@
 //	node.go, nodes.go  the running node, its engine and its subnets
 //	runtime.go         the built-in engine's runtime
 //	start.go           what a first start needs: an engine and free ports
-//	support_bundle.go  the support bundle, which internal/ownapi/allowlist filters
+//	support_bundle.go  the support bundle, which agent/api/allowlist filters
 package doctor

@@ -10,11 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
 // finding is the result of one of the doctor's checks.

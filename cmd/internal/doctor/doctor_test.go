@@ -16,9 +16,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // A manager without a leader answers late. The doctor's check of the mesh does not wait for it.

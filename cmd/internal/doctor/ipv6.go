@@ -3,13 +3,13 @@ package doctor
 import (
 	"context"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
+	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 // checkIPv6Only says what a machine without an IPv4 route can reach. It has no finding for other machines.
 func checkIPv6Only(ctx context.Context) []finding {
 	const check = "internet"
-	if !ipv6only.Machine() {
+	if !ipv6only.IsIPv6Only() {
 		return nil
 	}
 	nat64, err := ipv6only.FindNAT64(ctx)

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 )
 
 // checkTasks reports a finding if the node cannot start containers. That is not a problem if the node is drained.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // rootStepCheck is the finding that other fixes refer to.

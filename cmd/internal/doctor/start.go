@@ -12,12 +12,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/lib/account"
+	"github.com/meshswarm/meshswarm/internal/account"
 )
 
 // What a first start needs: an engine that the account can run itself, and free ports.

@@ -17,14 +17,14 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/allowlist"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	"github.com/meshswarm/meshswarm/internal/health"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // bundleRequests are the requests whose responses go into a bundle. The command applies the allowlists itself.
@@ -178,7 +178,7 @@ func bundleJSON(listed any) []byte {
 // bundleError returns the content of a file for which there is no answer. message is the error with its marks.
 func bundleError(err error, message reason.Message) []byte {
 	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
-		return fmt.Appendf(nil, "%s: %s: %s\n", refusal.Request, refusal.Status, allowlist.Shown(refusal.Marked))
+		return fmt.Appendf(nil, "%s: %s: %s\n", refusal.Request, refusal.Status, reason.Shown(refusal.Marked))
 	}
-	return fmt.Appendf(nil, "no answer: %s\n", allowlist.Shown(message))
+	return fmt.Appendf(nil, "no answer: %s\n", reason.Shown(message))
 }

@@ -10,10 +10,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/program"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	program "github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // binary is a meshswarm binary that can be sent to a machine. sum is its SHA-256, and from names its source for the

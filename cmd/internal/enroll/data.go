@@ -8,8 +8,8 @@ import (
 
 	"github.com/docker/docker/api/types/filters"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // LoneData names the volumes and directories that would be lost with a node, even after a drain.

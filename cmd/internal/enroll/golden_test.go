@@ -3,7 +3,7 @@ package enroll
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 )
 
 // The laptop's version need not be the swarm's.

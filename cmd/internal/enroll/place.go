@@ -12,11 +12,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/lib/publicip"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 // invitation is what the command knows of the swarm when it adds a machine.
@@ -68,7 +68,7 @@ func chooseAddr(s Survey, ssh netip.AddrPort, viaSSH bool) netip.Addr {
 	case s.FixedAddr, ip == s.Addr.Addr(), !ip.IsGlobalUnicast():
 	case ssh.Port() != s.SSHPort: // a router forwards single ports
 	case !sameKind(ip, manager.Addr()):
-	case publicip.Is(ip) || viaSSH:
+	case publicip.IsPublic(ip) || viaSSH:
 		return ip
 	}
 	return netip.Addr{}
@@ -76,7 +76,7 @@ func chooseAddr(s Survey, ssh netip.AddrPort, viaSSH bool) netip.Addr {
 
 // sameKind reports whether two addresses are of one family, and both public or both private.
 func sameKind(a, b netip.Addr) bool {
-	return a.BitLen() == b.BitLen() && publicip.Is(a) == publicip.Is(b)
+	return a.BitLen() == b.BitLen() && publicip.IsPublic(a) == publicip.IsPublic(b)
 }
 
 // wasThere reports whether a node was on a machine before that was reinstalled: it is down, and had the same address
@@ -85,7 +85,7 @@ func sameKind(a, b netip.Addr) bool {
 func wasThere(n swarm.Node, m machine, s Survey) bool {
 	manager, _ := netip.ParseAddrPort(s.Manager)
 	switch ip := s.Addr.Addr(); {
-	case n.Status.State != swarm.NodeStateDown, !publicip.Is(ip) && publicip.Is(manager.Addr()):
+	case n.Status.State != swarm.NodeStateDown, !publicip.IsPublic(ip) && publicip.IsPublic(manager.Addr()):
 		return false
 	case n.ManagerStatus != nil:
 		return n.ManagerStatus.Addr == s.Addr.String()

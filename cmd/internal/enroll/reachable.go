@@ -8,10 +8,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/reach"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // checksAtOnce is how many machines have their ports checked at the same time.

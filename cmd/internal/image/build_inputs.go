@@ -29,9 +29,9 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/shell"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
+	stackimage "github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // sources is what a Dockerfile reads besides its context.

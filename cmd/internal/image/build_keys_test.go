@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/keyfile"
-	"github.com/meshswarm/meshswarm/agent/keyfile/keyfiletest"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile/keyfiletest"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 func TestContextLacksKeys(t *testing.T) {

@@ -3,7 +3,7 @@ package lab
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 )
 
 // A lab that an earlier version created still works.

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/cli/opts"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"

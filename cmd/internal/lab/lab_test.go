@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/flocktest"
+	"github.com/meshswarm/meshswarm/internal/testing/flocktest"
 )
 
 // TestReadLab: the lab can be listed while one of its nodes takes long to start.

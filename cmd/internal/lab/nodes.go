@@ -18,10 +18,10 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	"github.com/meshswarm/meshswarm/cmd/internal/process"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	process "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 const (
@@ -47,7 +47,7 @@ func (l *lab) start(ctx context.Context, n *labNode, from *command.JoinInfo) err
 	if err != nil {
 		return fmt.Errorf("start %s: %w%s", n.Name, err, takenAddrHint(ctx, o.ListenAddr))
 	}
-	if n.Process, err = process.Find(node.PID); err != nil {
+	if n.Process, err = process.FindProcess(node.PID); err != nil {
 		return fmt.Errorf("start %s: it exited right after starting; its log is %s", n.Name, n.logPath())
 	}
 	n.Joined, n.alone, n.waiting = true, node.Info.Alone, node.Info.Waiting

@@ -13,11 +13,11 @@ import (
 
 	"github.com/docker/cli/opts"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	"github.com/meshswarm/meshswarm/cmd/internal/process"
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	process "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 // maxLabNodes keeps the nodes within 127.0.0.1 … 127.0.0.100.
@@ -53,8 +53,8 @@ type labNode struct {
 	Addr    string `json:"Addr"`
 	Manager bool   `json:"Manager"`
 	// Joined is set once the node has been ready: from then on it resumes from its own disk, until it leaves.
-	Joined  bool       `json:"Joined"`
-	Process process.ID `json:"Process"`
+	Joined  bool            `json:"Joined"`
+	Process process.Process `json:"Process"`
 
 	dir     string
 	alone   bool   // it was started by this command, and found no leader

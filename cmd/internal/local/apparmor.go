@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/lib/apparmor"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/engine/apparmor"
 )
 
 // The files of the two AppArmor profiles. Each has its own, because they need different versions of AppArmor.

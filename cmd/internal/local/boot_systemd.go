@@ -14,10 +14,10 @@ import (
 
 	"github.com/adrg/xdg"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
-	"github.com/meshswarm/meshswarm/internal/lib/glob"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	glob "github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // unitText is the unit of the packages, for the system and for accounts alike.
@@ -78,7 +78,7 @@ func (s systemd) withUnit(name string) systemd {
 func (s systemd) name() string { return filepath.Base(s.path) }
 
 func (s systemd) isEnabled() bool {
-	links, _ := glob.In(filepath.Dir(s.path), "*.wants/"+s.name())
+	links, _ := glob.Glob(filepath.Dir(s.path), "*.wants/"+s.name())
 	return len(links) > 0
 }
 

@@ -11,11 +11,11 @@
 //	uninstall       uninstall.go, uninstall_needed.go; the node's part is agent/uninstall.go
 //	node add        enroll*.go: the hidden command that cmd/internal/enroll runs on the new machine
 //	steps for root  root_steps.go finds them, for `node add --sudo` and doctor; enroll_root.go runs them
-//	shared homes    shared_home.go keeps the nodes of several machines apart, with cmd/internal/datadir
+//	shared homes    shared_home.go keeps the nodes of several machines apart, with cmd/internal/nodelock
 //	the node's log  logfile.go
 //	the machine     neighbours.go recognizes Docker Swarm and Compose; namespaces.go explains why user namespaces
 //	                are closed
 //
-// To add a flag to up, declare it in up.go, and give it a field in agent/config/config.go, which also has its default
+// To add a flag to up, declare it in up.go, and give it a field in agent/node/config/config.go, which also has its default
 // and its check.
 package local

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/agent"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 func writeFile(t *testing.T, path, text string) {

@@ -13,10 +13,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/config"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // prepareMachine runs doctor, and finds the steps that need root. It runs them with --sudo, and otherwise reports them.

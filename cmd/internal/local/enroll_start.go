@@ -13,8 +13,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
-	"github.com/meshswarm/meshswarm/internal/lib/account"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/internal/account"
 )
 
 // errLogout refuses a node that would end with the login that has started it.

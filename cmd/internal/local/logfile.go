@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
 // logName is the log in a node's data directory.

@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/engine/userns"
 )
 
 // usernsSettings is the file that switches user namespaces on. Such files apply in the order of their names, and

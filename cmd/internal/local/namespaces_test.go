@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/engine/userns"
 )
 
 // Whatever keeps an account from using user namespaces is named, with a command that lasts if one can help.

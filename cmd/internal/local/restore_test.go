@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
 func TestRestoreSuggestsDetach(t *testing.T) {

@@ -11,13 +11,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/agent/userns"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/lib/account"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/engine/userns"
+	"github.com/meshswarm/meshswarm/internal/account"
 )
 
 // What the steps for root are for.

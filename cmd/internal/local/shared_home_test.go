@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
 func TestUpNotesAMovedNode(t *testing.T) {

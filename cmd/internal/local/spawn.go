@@ -15,8 +15,8 @@ import (
 	"syscall"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/lib/account"
-	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
+	"github.com/meshswarm/meshswarm/internal/account"
+	"github.com/meshswarm/meshswarm/internal/descriptors"
 )
 
 // readyFD is the file descriptor on which a spawned node reports.

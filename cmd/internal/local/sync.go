@@ -8,7 +8,7 @@ import (
 	"github.com/adrg/xdg"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 // writePublicFile replaces a file that every account may read. A loss of power leaves the old file or the new one.

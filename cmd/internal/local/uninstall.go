@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
-	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	nodeprogram "github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// installedList is the file in which dist/install.sh lists what it has installed. The path is relative to the parent of
+// installedList is the file in which install.sh lists what it has installed. The path is relative to the parent of
 // the binary's directory.
 const installedList = "share/meshswarm.files"
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 )
 
 // leastStopTime is what a node needs at a shutdown to stop its tasks and send their final snapshots. It is systemd's

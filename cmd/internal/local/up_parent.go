@@ -11,12 +11,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/agent/parent"
+	"github.com/meshswarm/meshswarm/agent/node/parent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
-// becomeParent locks the data directory, and turns this process into the node's parent (agent/parent), which starts
+// becomeParent locks the data directory, and turns this process into the node's parent (agent/node/parent), which starts
 // the agent with these options. It returns only after an error.
 func becomeParent(ctx context.Context, p *command.Program, o *UpOptions) error {
 	report := newReport(o.readyFD)

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/lib/proxyurl"
+	proxyurl "github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 func TestUnescapedProxyPassword(t *testing.T) {

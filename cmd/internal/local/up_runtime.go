@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
-	"github.com/meshswarm/meshswarm/raft/state"
+	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/engine"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // stopForRuntime stops a running node with its tasks, if these options change its runtime and it can start with them.

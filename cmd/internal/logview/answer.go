@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/logs"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/logs"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	timetypes "github.com/docker/docker/api/types/time"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/logs"
 )
 
 // Filter holds the flags that choose lines.

@@ -3,7 +3,7 @@ package logview
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 )
 
 // A collector's cursor file outlives an upgrade.

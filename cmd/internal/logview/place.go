@@ -8,8 +8,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/logs"
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/agent/logs"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 // maxNodeTimes limits the length of a request. Any further nodes send more lines again, which are skipped here.

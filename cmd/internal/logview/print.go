@@ -9,9 +9,9 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/logs"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/logs"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/logs"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/logs"
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 // managers answer from one log of two nodes. Before each request, its tasks write batch more lines, two at each time.

@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestOnlyCopyOnDrainedNode(t *testing.T) {

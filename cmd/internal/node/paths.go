@@ -12,9 +12,9 @@ import (
 
 	"github.com/fvbommel/sortorder"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // ShowPaths is `doctor network`: it shows how the node reaches each of the others.

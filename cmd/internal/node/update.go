@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/lib/spelling"
+	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
 func updateCommand(p *command.Program) *cli.Command {

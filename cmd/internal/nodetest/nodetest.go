@@ -19,8 +19,8 @@ import (
 
 	"github.com/docker/docker/api/types/registry"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Node serves a node's socket. It answers "GET /services/web" with the file GET/services/web.json of its directory, and

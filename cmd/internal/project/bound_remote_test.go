@@ -12,7 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/checkout"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // renewed is when the node has written its files.

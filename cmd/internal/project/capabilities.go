@@ -11,12 +11,12 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // On a node with a range of subordinate IDs, the built-in engine gives certain users CAP_DAC_OVERRIDE and CAP_FOWNER if
 // one of their service's bind mounts is closed to them, which means that its file permissions lock them out
-// (agent/engine/range.go). This file predicts that from the nodes' answers.
+// (engine/range.go). This file predicts that from the nodes' answers.
 
 // likelihood is whether a service gets those capabilities.
 type likelihood int

@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 const laptopPath = "/home/ada/shop/data"

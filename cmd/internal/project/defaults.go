@@ -4,7 +4,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/checkout"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Two forms that 0.4 has stored cannot be kept: a plain archive, and dropped code (dropped_code.go). Today's forms may

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/checkout"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A service that 0.4 has stored in one of its forms stops a deploy, until its stack has today's defaults.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/devices"
+	"github.com/meshswarm/meshswarm/state/devices"
 )
 
 func TestDevices(t *testing.T) {

@@ -27,6 +27,6 @@
 //	devices.go                     which of its devices a service gets
 //	dropped_code.go                stored services that run without the mount of their source code
 //
-// The node's side is in agent/docker: check.go answers the questions, project_files.go reads the files, and
+// The node's side is in agent/worker/executor: check.go answers the questions, project_files.go reads the files, and
 // project_volumes.go manages the volumes.
 package project

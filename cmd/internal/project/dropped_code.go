@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // This file recognizes stored services from which 0.4 has dropped the mount of their source code. Mounting it unasked

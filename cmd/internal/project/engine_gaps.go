@@ -7,11 +7,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/enginegap"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	enginegap "github.com/meshswarm/meshswarm/state"
 )
 
-// noOption is the kind of obstacle of an option that a node's engine lacks. Its name is the enginegap.Gap.
+// noOption is the kind of obstacle of an option that a node's engine lacks. Its name is the enginegap.MissingOption.
 const noOption state.ObstacleKind = "option"
 
 // describedObstacles returns the obstacles of a task that the node's description shows. They are known even while the
@@ -22,7 +22,7 @@ func (n *Node) describedObstacles(t swarm.TaskSpec) (all []state.Obstacle) {
 			all = append(all, state.Obstacle{Kind: state.LacksLimit, Name: string(l)})
 		}
 	}
-	for _, gap := range enginegap.Excluding(t.ContainerSpec) {
+	for _, gap := range enginegap.OptionsNeeded(t.ContainerSpec) {
 		if gap.In(&n.Description) {
 			all = append(all, state.Obstacle{Kind: noOption, Name: string(gap)})
 		}
@@ -32,7 +32,7 @@ func (n *Node) describedObstacles(t swarm.TaskSpec) (all []state.Obstacle) {
 
 // lacksSubpaths reports whether the engine of some node cannot mount a part of a volume.
 func (s *Swarm) lacksSubpaths() bool {
-	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return enginegap.Subpath.In(&n.Description) })
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return enginegap.MissingSubpath.In(&n.Description) })
 }
 
 // ignoredKeys are the keys of the options for which state.IsDispensable holds.
@@ -60,13 +60,13 @@ func (a *adapter) warnOfIgnored(s *compose.Service) {
 	}
 	slices.Sort(options)
 	slices.Sort(keys)
-	a.Warnings = append(a.Warnings, a.At(s.Key, keys...)+enginegap.Ignored(s.Spec.Name, slices.Compact(options)))
+	a.Warnings = append(a.Warnings, a.At(s.Key, keys...)+enginegap.IgnoredWarning(s.Spec.Name, slices.Compact(options)))
 }
 
 // describeGap is describe for an option that the engines lack.
-func (a *adapter) describeGap(s *compose.Service, gap enginegap.Gap, who string) string {
+func (a *adapter) describeGap(s *compose.Service, gap enginegap.MissingOption, who string) string {
 	at, remedy := a.At(s.Key, "healthcheck.start_interval", "healthcheck"), "remove start_interval"
-	if gap == enginegap.Subpath {
+	if gap == enginegap.MissingSubpath {
 		at, remedy = a.At(s.Key, "volumes"), "remove subpath"
 		mounts := s.Spec.TaskTemplate.ContainerSpec.Mounts
 		m := mounts[slices.IndexFunc(mounts, enginegap.NeedsSubpath)]

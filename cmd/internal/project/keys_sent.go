@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/agent/keyfile"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
+	"github.com/meshswarm/meshswarm/state"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Commands before 0.7 have sent keys like any other file. The next deploy takes them out of the swarm, even if they

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/checkout"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A leftover is a file that an earlier deploy has sent although git did not track it, and that this checkout lacks. It

@@ -15,13 +15,13 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/internal/enginegap"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/state"
+	enginegap "github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/devices"
 )
 
 const (
@@ -93,7 +93,7 @@ func checked(t swarm.TaskSpec) (_ swarm.TaskSpec, some bool) {
 func Depends(p *compose.Project) bool {
 	return len(p.Binds) > 0 || HasDevices(p) || slices.ContainsFunc(p.Services, func(s compose.Service) bool {
 		_, some := checked(s.Spec.TaskTemplate)
-		return some || len(enginegap.Excluding(s.Spec.TaskTemplate.ContainerSpec)) > 0
+		return some || len(enginegap.OptionsNeeded(s.Spec.TaskTemplate.ContainerSpec)) > 0
 	})
 }
 

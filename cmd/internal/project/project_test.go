@@ -16,11 +16,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/specs"
+	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/enginegap"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	enginegap "github.com/meshswarm/meshswarm/state"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // deploy is one deploy of the stack s to a swarm with two nodes.
@@ -268,7 +268,7 @@ func b(volumes string) string { return "; b: {image: i, volumes: [" + volumes + 
 
 var (
 	nested     = a("'./data:/d', './data/up:/u'")
-	noSubpaths = []swarm.PluginDescription{enginegap.Subpath.Entry()}
+	noSubpaths = []swarm.PluginDescription{enginegap.MissingSubpath.Entry()}
 )
 
 func long(source, as string) string {
@@ -390,7 +390,7 @@ var adaptations = map[string]adaptation{
 		reports: []swarm.PluginDescription{state.NoLimit(state.LimitCPU)}},
 		want: []string{"error: c.yml:4: service a: no node can enforce"}},
 	"a start interval": {now: deploy{services: "a:;   image: i;   healthcheck:;     start_interval: 1s",
-		reports: []swarm.PluginDescription{enginegap.StartInterval.Entry()}},
+		reports: []swarm.PluginDescription{enginegap.MissingStartInterval.Entry()}},
 		want: []string{"error: c.yml:5: service a: no node supports the start interval", "remove start_interval"}},
 	"nested directories without subpaths": {now: deploy{services: nested, reports: noSubpaths},
 		want: []string{"a: s_data@/d s_data-up@/u s_data-up@/d/up;"}},

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // recordBinds labels each service with the project's paths that stay bind mounts, so that the swarm's backup includes

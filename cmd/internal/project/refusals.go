@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/checkout"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A change that cannot arrive in a volume refuses the deploy. But a laptop that runs the project changes its uploads

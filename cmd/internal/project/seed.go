@@ -13,8 +13,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // mountSeeded replaces the bind mounts of a place by its seeded volume, and adds the line for the plan.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/keyfile"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // send packs the files of a place, and replaces its bind mounts by a read-only mount of those files.

@@ -18,15 +18,15 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/specs"
+	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
+	"github.com/meshswarm/meshswarm/state"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // site is a swarm with one node, and a service that mounts ./p. The node does what checkout.Merge predicts; the tests
-// of agent/internal/volume/seed show that a real one does, too.
+// of agent/worker/seed show that a real one does, too.
 type site struct {
 	*testing.T
 	// of05 has the swarm store seeds as 0.5 did, without origins.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 )
 
 // adaptTimeZone fits the mounts of a node's time zone to a deployer, who may read those files but not have nodes

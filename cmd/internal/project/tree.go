@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/checkout"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // headSize is how much of a file is examined, in bytes. No env file or private key is larger.

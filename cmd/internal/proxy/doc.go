@@ -1,7 +1,7 @@
 // Package proxy is `meshswarm proxy`: a SOCKS5 and HTTP proxy on this machine's loopback, into one network of a swarm.
 //
 // For each connection a manager resolves the name to tasks, and the node of one of them connects to it
-// (agent/api/network_proxy.go; the names are in agent/internal/node/dataplane/resolve.go). Nothing is cached, so the
+// (agent/apiserver/network_proxy.go; the names are in agent/node/dataplane/resolve.go). Nothing is cached, so the
 // proxy follows updates of services. The proxy itself never dials what a client names: it reaches no other network, no
 // node and nothing outside.
 //

@@ -15,10 +15,10 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/ownport"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // maxAttempts is how many tasks a connection tries.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/lib/publicip"
-	"github.com/meshswarm/meshswarm/raft/state"
+	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Address returns the address at which this computer can expect to reach a node. overSSH are the addresses at which ssh
@@ -21,7 +21,7 @@ func (s *Swarm) Address(n swarm.Node, overSSH []netip.Addr) netip.Addr {
 		return own
 	case len(labelled) > 0:
 		return labelled[0]
-	case publicip.Is(own), s.isInOurNetwork(own, overSSH):
+	case publicip.IsPublic(own), s.isInOurNetwork(own, overSSH):
 		return own
 	case n.ManagerStatus != nil:
 		return s.mappedAddress(overSSH)

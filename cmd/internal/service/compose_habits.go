@@ -16,7 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/lib/spelling"
+	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
 // This file interprets names as users of Compose type them: a stack's name, or a service's name without its stack.

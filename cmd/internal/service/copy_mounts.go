@@ -21,7 +21,7 @@ import (
 	"github.com/moby/go-archive"
 	"github.com/moby/go-archive/compression"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // idleMounts are the mounts of a files task. Whatever is copied to another place ends with that task.

@@ -12,5 +12,5 @@
 //
 // A new flag needs options.go, spec.go and change.go, and its expected request in cmd/meshswarm/testdata/script. A few
 // defaults, such as a secret's mode, come from the docker command's parsers, which options.go uses. The managers'
-// defaults and checks are in agent/internal/control/validate.
+// defaults and checks are in agent/manager/validate.
 package service

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/devices"
 )
 
 func TestExplainDevices(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // readEgress returns nil if there is nothing to show, and for a user who may not read the service's logs.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/portrange"
+	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
 func inspectCommand(p *command.Program) *cli.Command {

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/docker/pkg/jsonmessage"
 
-	"github.com/meshswarm/meshswarm/internal/logs"
+	"github.com/meshswarm/meshswarm/agent/logs"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/pkg/jsonmessage"
 
-	"github.com/meshswarm/meshswarm/internal/logs"
+	"github.com/meshswarm/meshswarm/agent/logs"
 )
 
 // lineJSON is a line of `logs --format json`. Scripts rely on its fields, which docs/reference/logs.md lists.

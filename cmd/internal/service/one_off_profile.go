@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 )
 
 // Profiles gives `run` the services of a Compose project's inactive profiles.

@@ -11,11 +11,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/feature"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/siteguard"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
+	"github.com/meshswarm/meshswarm/state/siteguard"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 const webUsage = "HOST[/PATH]:PORT[,OPTION…], HOST,redirect=HOST or HOST[/PATH],status=CODE. Options: http, strip, " +

@@ -11,11 +11,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	stackimage "github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // retryPauses are the pauses before a registry is asked again, for a command that would fail without its answer.

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/checkout"
+	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Files reads single files of a running task, as `meshswarm cp` does. It serves one step of a command, whose context it

@@ -3,8 +3,8 @@ package service
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/database"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	database "github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // keepUnnamed lets a new service keep its unnamed volumes from task to task, as in a stack, if it is a database server

@@ -16,10 +16,10 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/opencontainers/go-digest"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func digestOf(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }

@@ -10,9 +10,9 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // maxCheck is the maximum size of a check's request, in bytes. It is the manager's limit.

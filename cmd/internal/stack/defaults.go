@@ -9,14 +9,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
-// This file gives a plan's services the defaults of their stack (internal/defaults).
+// This file gives a plan's services the defaults of their stack (state/stackdefaults).
 
 // stackDefaults is what a plan knows of its stack's defaults.
 type stackDefaults struct {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/defaults"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // This file tells the user what today's defaults would change for an older stack, or do change with --adopt-defaults.

@@ -11,9 +11,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // deployCase is a deploy of files over the services in running, which have only the labels that are written there.

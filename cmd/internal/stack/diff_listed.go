@@ -5,8 +5,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/agent/api/allowlist"
+	"github.com/meshswarm/meshswarm/agent/deploy"
 )
 
 // listedDiff is deploy.Diff for the dashboard. A change keeps its values only if the allowlist lets the dashboard show

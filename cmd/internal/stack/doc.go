@@ -1,6 +1,6 @@
 // Package stack has the commands for stacks. A deploy loads the Compose files (cmd/compose), builds their images,
 // creates the networks, secrets and configs, and submits all services in one request. The leader carries that out
-// (internal/deploy), and the command only watches.
+// (agent/deploy), and the command only watches.
 //
 //	the commands        deploy.go, remove.go, rollback.go, history_list.go; stack.go has the others
 //	loading             project.go loads the Compose project; build_choice.go decides which images build.go builds

@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/defaults"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // projectFiles is what a command knows about the files that a project's services mount.

@@ -3,7 +3,7 @@ package stack
 import (
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 )
 
 // longWait is how long a service has to wait for the same thing before a log says what that is.

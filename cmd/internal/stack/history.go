@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // stackHistory is what a plan knows of its stack's deploys.

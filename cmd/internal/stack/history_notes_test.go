@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/api/allowlist"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // TestNotesKeepTheirMarks: the dashboard gets the public part of a deploy's notes, and scripts get no new column.
@@ -22,7 +22,7 @@ func TestNotesKeepTheirMarks(t *testing.T) {
 		t.Fatal(err)
 	}
 	shown, err := allowlist.DeployRow.Reduce(whole)
-	if want := `"rollback to 2; new words ` + allowlist.Hidden + `"`; !strings.Contains(string(shown), want) {
+	if want := `"rollback to 2; new words ` + reason.Hidden + `"`; !strings.Contains(string(shown), want) {
 		t.Errorf("got %s, want %s: %v", shown, want, err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
+	stackimage "github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // chooseImage gives a service the image that was built for it, or pins its tag to the image that it means now. If

@@ -10,8 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	stackimage "github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // pinHooks gives a service's pre_start hooks exact images. By a tag alone, a node could find an old image, or another

@@ -12,8 +12,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // This file says beforehand how a deploy replaces tasks, and which services it interrupts.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/rehearsal"
-	"github.com/meshswarm/meshswarm/raft/state"
+	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/state"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
 )
 
 // TestLimitsFollowTheService gives a service every field and label, and compares its tasks with whatever else runs on

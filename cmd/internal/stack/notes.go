@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"slices"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // A note describes something that lasts, such as a key that has no effect. It is printed when it is new for the stack,

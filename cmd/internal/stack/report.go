@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // report returns the error for a deploy that has failed or was superseded: why, what was undone, and what stayed.

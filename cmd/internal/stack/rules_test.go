@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent/specs"
+	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
@@ -36,7 +36,7 @@ func literal(e ast.Expr) string {
 // that specs.Rules calls.
 func refusals(t *testing.T) []string {
 	t.Helper()
-	files, err := filepath.Glob("../../../agent/internal/control/validate/*.go")
+	files, err := filepath.Glob("../../../agent/manager/validate/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
@@ -132,7 +132,7 @@ func manyOf(item string, n int) string {
 // anything is created.
 func TestRefusedBefore(t *testing.T) {
 	cases := []struct {
-		refusal string // how the message of agent/api begins
+		refusal string // how the message of agent/apiserver begins
 		line    string // line 4 of the file, after a service's image
 		says    string // a part of the error, "" for the beginning of the refusal
 	}{

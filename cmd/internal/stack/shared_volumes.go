@@ -10,8 +10,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func (plan *stackPlan) specs() []swarm.ServiceSpec {

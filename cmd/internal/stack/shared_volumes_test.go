@@ -9,8 +9,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/sched"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // A deploy labels new services with the volumes that a third one links to theirs, and leaves existing ones as they are.

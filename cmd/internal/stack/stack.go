@@ -15,13 +15,13 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/specs"
+	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/defaults"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 const stackTable = "table {{.Name}}\t{{.Services}}"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // tasksIn returns tasks of one slot, the oldest first, from words like "DESIRED/STATE" or "DESIRED/STATE/HOOK".

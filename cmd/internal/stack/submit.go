@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/http"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // carryOut creates what the services need, hands the deploy to the leader, and watches it as the options say.

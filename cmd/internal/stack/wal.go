@@ -11,10 +11,10 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/database"
-	"github.com/meshswarm/meshswarm/internal/lib/pgwal"
-	"github.com/meshswarm/meshswarm/internal/reason"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/snapshot/pgwal"
+	"github.com/meshswarm/meshswarm/state"
+	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // postgresTag matches the major version in the name of the official image, also in a mirror. The tags of other images

@@ -18,11 +18,11 @@ import (
 	"github.com/docker/go-units"
 	"github.com/fvbommel/sortorder"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/health"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // statusLoad is what a node or service uses: processors, and bytes of memory.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/health"
 )
 
 func TestAllProblemsArePrinted(t *testing.T) {

@@ -12,14 +12,14 @@ import (
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/keyfile"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/backup"
+	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
-	"github.com/meshswarm/meshswarm/internal/backup"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 // PassphraseUsage is the help of --passphrase-file.

@@ -5,9 +5,9 @@ import (
 	"io"
 	"slices"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // printGaps lists what belongs in the backup and is missing, with remedies, and then what is left out.

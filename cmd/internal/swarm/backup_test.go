@@ -12,9 +12,9 @@ import (
 
 	"github.com/docker/docker/client"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/backup"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // A backup replaces an existing file, but never a link (/dev/stdout is one), a directory or a device.

@@ -9,8 +9,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // initSwarm creates or repairs a swarm. If a repair would drop changes, it asks the user. Without a terminal it returns

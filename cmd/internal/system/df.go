@@ -9,10 +9,10 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const usageTable = "table {{.Node}}\t{{.Images}}\t{{.Containers}}\t{{.BuildCache}}\t{{.Volumes}}\t{{.Snapshots}}\t" +

@@ -12,10 +12,10 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
-// A node refuses a live upgrade while it runs containers that an old version started (agent/internal/migrate). The plan
+// A node refuses a live upgrade while it runs containers that an old version started (agent/migrate). The plan
 // names those that the API shows to be old: the tasks of 0.4 and earlier. Only the node sees containers started by
 // hand.
 

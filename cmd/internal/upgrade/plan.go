@@ -18,11 +18,11 @@ import (
 	"github.com/fvbommel/sortorder"
 	"golang.org/x/sync/errgroup"
 
-	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
+	nodeprogram "github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/health"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // selfNode is the node whose socket a command uses.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
+	nodeprogram "github.com/meshswarm/meshswarm/agent/node/binary"
 )
 
 // The files of a release, as `make dist` writes them.

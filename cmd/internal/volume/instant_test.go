@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 var berlinNoon = time.Date(2026, 5, 1, 12, 0, 0, 0, time.FixedZone("CEST", 2*3600))

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A manager lists only the snapshots on the nodes. After a recovery those begin anew, and all earlier ones are only in

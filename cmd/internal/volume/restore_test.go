@@ -12,9 +12,9 @@ import (
 
 	"github.com/docker/docker/client"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
 // TestNextNodeContinues: when a node's copy turns out to be damaged, the pass goes on from the next node, and nothing

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
 // findSpans sets the spans of a store's sets. The nodes send theirs with their snapshots.

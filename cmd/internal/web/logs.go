@@ -8,12 +8,12 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
+	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
-	"github.com/meshswarm/meshswarm/internal/health"
-	"github.com/meshswarm/meshswarm/internal/logs"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // logsOptions are the flags of `web logs`.

@@ -12,10 +12,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/internal/lib/spelling"
-	"github.com/meshswarm/meshswarm/internal/logs"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/logs"
+	"github.com/meshswarm/meshswarm/internal/spelling"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // subject says whose requests are wanted. The zero value is the whole swarm. For a deployer, Stack is always set,

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
-	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
 // client replaces the benchmark's program: it records the addresses that it gets, and returns higher results each time.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
 	"github.com/meshswarm/meshswarm/integration/bench/report"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // Way is a path of packets from a client to a server.

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // meter returns how much has been done, and the time of that reading since any fixed moment.

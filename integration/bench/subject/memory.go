@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
 	"github.com/meshswarm/meshswarm/integration/bench/report"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // Held is the output of a client when its idle connections are open.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
 	"github.com/meshswarm/meshswarm/integration/bench/peers"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // Swarm has two nodes, one on each host: "one", a manager, and "two", a worker.

@@ -1,7 +1,7 @@
 // Package closed imitates machines that restrict an account. It runs a command under a seccomp filter, which all
 // its descendants inherit. That takes no privileges, and sets no_new_privs, so newuidmap fails under every filter.
 //
-// The command integration/closed does the same for scripts.
+// The command integration/internal/closed/run does the same for scripts.
 package closed
 
 import (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // plainAccount is a user ID without a name, groups or a range of subordinate IDs. It differs from the account that

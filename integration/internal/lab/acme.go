@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/acmetest"
+	"github.com/meshswarm/meshswarm/agent/site/acmetest"
 )
 
 // UseCA starts an ACME server that validates challenges at HTTPPort and HTTPSPort. It configures the swarm to use that

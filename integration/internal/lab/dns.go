@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/dnstest"
+	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 )
 
 // UseDNS makes a server the swarm's DNS provider, with the secret "dns".

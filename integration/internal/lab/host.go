@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 const (
@@ -69,7 +69,7 @@ chown -R ` + hostAccount + `:` + hostAccount + ` home/ada
 
 // prepareRelease writes a release. The arguments are its directory, the binary, and its name in the release.
 const prepareRelease = `
-mkdir $1 && cp dist/install.sh $1 && cp "$2" $1/$3
+mkdir $1 && cp tools/dist/install.sh $1 && cp "$2" $1/$3
 cd $1 && sha256sum $3 >SHA256SUMS
 `
 

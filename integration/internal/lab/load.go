@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/load"
+	"github.com/meshswarm/meshswarm/integration/internal/load"
 )
 
 // Offered returns the total load through the VIP and the ports, in requests per second. The full load takes two

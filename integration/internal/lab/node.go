@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 )
 
 // patientHeartbeat lets a node be silent for half a minute. Labs share the processors, and with the default period a

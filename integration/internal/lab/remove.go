@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
-	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
+	"github.com/meshswarm/meshswarm/engine/userns"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // tempPrefix begins the names of this run's network namespaces, and of its directories for nodes. Their paths are

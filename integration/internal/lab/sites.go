@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/integration/load"
+	"github.com/meshswarm/meshswarm/integration/internal/load"
 )
 
 // The ports of sites after UseWebPorts.

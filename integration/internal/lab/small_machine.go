@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // SmallMachine limits the memory and the processor time of a node with the built-in engine, together with its tasks.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
+	"github.com/meshswarm/meshswarm/engine/userns"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // SoleNode is a node that `up` has started, outside a lab.

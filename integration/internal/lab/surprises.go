@@ -116,5 +116,5 @@ func (l *Lab) Surprises() []string { return l.watch.surprises() }
 // Surprises is like Lab.Surprises.
 func (s *Machines) Surprises() []string { return s.watch.surprises() }
 
-// warn adds a line to the summary of the run (internal/runner), even if the test passes.
+// warn adds a line to the summary of the run (tools/testrunner), even if the test passes.
 func warn(t testing.TB, text string) { fmt.Fprintln(t.Output(), "lab warning:", text) }

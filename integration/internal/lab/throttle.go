@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // cpuPeriod is the kernel's default period for a quota of processor time, in microseconds.

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 // Last returns the path of the last release's program. The working directory must be the repository's root, as it is

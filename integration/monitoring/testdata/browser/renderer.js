@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 /** @param {import('playwright-core').Page} page */
 export async function checkRenderer(page) {
   const seen = await page.evaluate(async (path) => {
-    /** @type {typeof import('../../../../cmd/dashboard/page/ui.js')} */
+    /** @type {typeof import('../../../../cmd/internal/dashboard/server/page/ui.js')} */
     const { html, render, useEffect, useErrorBoundary, useRef, useState } = await import(path);
     const host = document.body.appendChild(document.createElement('div'));
     /** @type {Record<string, unknown>} */

@@ -1,0 +1,122 @@
+package allowlist
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
+)
+
+func TestShown(t *testing.T) {
+	secret := reason.Private("hunter2")
+	for want, m := range map[string]reason.Message{
+		"any new words on node1":                       reason.Sprintf("any new words on %s", "node1"),
+		"no node (constraints; full) " + reason.Hidden: reason.Sprintf("no node (constraints: %s, %s; full)", secret, secret),
+		"has its files in … on a " + reason.Hidden:     reason.Sprintf("has its files in %s on a", secret),
+		"hook: exit code 3 " + reason.Hidden:           reason.Sprintf("hook: %s", reason.Private("exit code 3: hunter2")),
+		"pull: access denied " + reason.Hidden:         reason.Sprintf("pull: %v", errors.New("hunter2: access denied")),
+		reason.Hidden:                                  reason.FromText("hunter2"),
+	} {
+		if got := reason.Shown(m); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// A viewer gets the public part and the reason of each message, and no digest of a private text.
+func TestReasonsPassTheFilter(t *testing.T) {
+	m := reason.Sprintf("new words: %s", reason.Private("hunter2")).As(reason.HookFailed)
+	labels := reason.Labeled(nil, m)
+	task := swarm.Task{Annotations: swarm.Annotations{Labels: labels}, Status: swarm.TaskStatus{Err: m.String()}}
+	checkFiltered(t, Task, task, m, reason.TaskErr)
+
+	service := swarm.Service{UpdateStatus: &swarm.UpdateStatus{Message: m.String()}}
+	service.Spec.Labels = labels
+	checkFiltered(t, Service, service, m, reason.UpdateMessage)
+
+	node := swarm.Node{Status: swarm.NodeStatus{Message: m.String()}}
+	node.Description.Engine.Labels = labels
+	checkFiltered(t, Node, node, m, reason.NodeMessage)
+
+	var run state.Run
+	run.SetError(m)
+	runs := map[string]state.Runs{"job": {Last: run}}
+	checkFiltered(t, Runs, runs, m, func(all *map[string]state.Runs) reason.Message {
+		last := (*all)["job"].Last
+		return last.Reasons.Of(last.Error)
+	})
+}
+
+// Each kind of object in the stats has its own table.
+func TestReasonsInStatsPassTheFilter(t *testing.T) {
+	m := reason.Sprintf("new words: %s", reason.Private("hunter2"))
+	text, table := m.String(), reason.TableOf(m)
+	stats := ownapi.Stats{
+		Backups:         &state.BackupStatus{Err: text, Reasons: table},
+		LoneImages:      []ownapi.LoneImage{{Error: text, Reasons: table}},
+		VolumeSets:      []*state.VolumeSet{{Problem: text, Reasons: table}},
+		TroubledSites:   []ownapi.Site{{Problem: text, Reasons: table}},
+		TroubledRecords: map[string]state.HostRecords{"a.example": {Problem: text, Reasons: table}},
+	}
+	for name, read := range map[string]func(*ownapi.Stats) reason.Message{
+		"backups": func(s *ownapi.Stats) reason.Message { return s.Backups.Reasons.Of(s.Backups.Err) },
+		"image":   func(s *ownapi.Stats) reason.Message { return s.LoneImages[0].Reasons.Of(s.LoneImages[0].Error) },
+		"set":     func(s *ownapi.Stats) reason.Message { return s.VolumeSets[0].Reasons.Of(s.VolumeSets[0].Problem) },
+		"site": func(s *ownapi.Stats) reason.Message {
+			return s.TroubledSites[0].Reasons.Of(s.TroubledSites[0].Problem)
+		},
+		"records": func(s *ownapi.Stats) reason.Message {
+			records := s.TroubledRecords["a.example"]
+			return records.Reasons.Of(records.Problem)
+		},
+	} {
+		t.Run(name, func(t *testing.T) { checkFiltered(t, Stats, stats, m, read) })
+	}
+}
+
+func checkFiltered[T any](t *testing.T, list List, object T, whole reason.Message, read func(*T) reason.Message) {
+	t.Helper()
+	text, _ := json.Marshal(object)
+	text, err := list.Reduce(text)
+	digest, _, _ := strings.Cut(string(reason.TableOf(whole)), ",")
+	if err != nil || strings.Contains(string(text), digest) {
+		t.Errorf("%v: %s", err, text)
+	}
+	var reduced T
+	if err := json.Unmarshal(text, &reduced); err != nil {
+		t.Fatal(err)
+	}
+	for _, filtered := range []T{reduced, Copy(list, object), Copy(list, reduced)} {
+		if got := read(&filtered); got.String() != "new words "+reason.Hidden || got.Reason != whole.Reason {
+			t.Errorf("%T: got %q with %+v", object, got, got.Reason)
+		}
+	}
+}
+
+// TestEachMessageHasATable: a message that is listed without a table would be hidden from viewers.
+func TestEachMessageHasATable(t *testing.T) {
+	var check func(path string, f *fields)
+	check = func(path string, f *fields) {
+		if f.kind == kindText {
+			t.Errorf("%s has no table: list one with =, or the field as another program's text with :f", path)
+		}
+		if f.table != nil {
+			return
+		}
+		for name, below := range f.below {
+			check(path+" "+name, below)
+		}
+	}
+	for _, list := range []List{
+		Version, Info, Swarm, Event, Node, Service, Task, Content, Network, Volume, Volumes, DockerVolumes, Explanation,
+		Runs, Site, Deploy, Stats, ServiceHistory, NodeHistory, Machine, Webhook, Peer, Egress, DeployRow, Finding,
+	} {
+		check("the field", list.parse())
+	}
+}

@@ -1,0 +1,102 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/docker/docker/api/types/registry"
+
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// The paths of a stack's history, and of one-off commands.
+const (
+	PathDeploys      = "/meshswarm/stacks/{name}/history"
+	PathServiceLogin = "/meshswarm/services/{id}/login"
+
+	PathCreateOneOff = "/meshswarm/services/{id}/command"
+	PathCreateFiles  = "/meshswarm/services/{id}/files"
+	PathStartOneOff  = "/meshswarm/commands/{id}/start"
+	PathStopOneOff   = "/meshswarm/commands/{id}/stop"
+	PathOneOff       = "/meshswarm/commands/{id}"
+)
+
+// These parameters describe the caller of PathSubmitDeploy and PathAddUser, as Who, Via and From of an
+// AuditEntry do. The manager that receives the request sets them.
+const (
+	ParamUser = "user"
+	ParamVia  = "via"
+	ParamAddr = "addr"
+)
+
+// ListenWait is how long a running task may take to listen on the port of a newly added site. After that the deploy has
+// failed.
+const ListenWait = 30 * time.Second
+
+// Deploys returns the history of a stack, the oldest entry first.
+func (c Client) Deploys(ctx context.Context, stack string) ([]state.Deploy, error) {
+	c.maxAnswer = state.MaxDeploys * MaxDeployRequest
+	return Get[[]state.Deploy](ctx, c, Path(PathDeploys, stack))
+}
+
+// RemoveDeploys deletes the history of a stack.
+func (c Client) RemoveDeploys(ctx context.Context, stack string) error {
+	return c.command(ctx, http.MethodDelete, Path(PathDeploys, stack))
+}
+
+// ParamImage is the image for which PathServiceLogin gets a login.
+const ParamImage = "image"
+
+// RenewLogin stores a login for a service's image. Unlike an update, it runs no job and resumes nothing.
+func (c Client) RenewLogin(ctx context.Context, service, image, auth string) error {
+	return c.withLogin(auth).command(ctx, http.MethodPost,
+		Path(PathServiceLogin, service)+"?"+url.Values{ParamImage: {image}}.Encode())
+}
+
+// withLogin returns a client whose requests have a login for a registry.
+func (c Client) withLogin(auth string) Client {
+	send := c.Send
+	if send == nil {
+		send = c.sendOnce
+	}
+	c.Send = func(r *http.Request) (*http.Response, error) {
+		r.Header.Set(registry.AuthHeader, auth)
+		return send(r)
+	}
+	return c
+}
+
+// OneOffSpec is a command that runs once, like a hook of its service.
+type OneOffSpec struct {
+	state.Hook
+	TTY bool `json:"tty,omitempty"`
+	// Timeout is in nanoseconds; 0 is state.DefaultOneOffTimeout.
+	Timeout time.Duration `json:"timeout,omitempty"`
+}
+
+// OneOff answers CreateOneOff.
+type OneOff struct {
+	TaskID string `json:"TaskID"`
+}
+
+// CreateOneOff prepares a task for a command. When that is ready, attach to it at TaskEngine, and call StartOneOff.
+func (c Client) CreateOneOff(ctx context.Context, service string, s OneOffSpec) (OneOff, error) {
+	return call[OneOff](ctx, c, http.MethodPost, Path(PathCreateOneOff, service), s)
+}
+
+// StartOneOff lets the task of a command start.
+func (c Client) StartOneOff(ctx context.Context, task string) error {
+	return c.command(ctx, http.MethodPost, Path(PathStartOneOff, task))
+}
+
+// StopOneOff stops the task of a command, if it has not ended.
+func (c Client) StopOneOff(ctx context.Context, task string) error {
+	return c.command(ctx, http.MethodPost, Path(PathStopOneOff, task))
+}
+
+// RemoveOneOff deletes the task of a command that has ended, with its log.
+func (c Client) RemoveOneOff(ctx context.Context, task string) error {
+	return c.command(ctx, http.MethodDelete, Path(PathOneOff, task))
+}

@@ -1,0 +1,33 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+)
+
+func TestCertificateProblems(t *testing.T) {
+	now := time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
+	var got []string
+	for _, p := range certificateProblems([]ownapi.Site{
+		{Host: "a", State: ownapi.SitePending},
+		{Host: "b", State: ownapi.SiteFailed, Problem: "refused", Retry: now.Add(time.Hour)},
+		{Host: "c", State: ownapi.SiteAtRisk, Problem: "rotate", Expires: now.Add(time.Hour)},
+		{Host: "d", State: ownapi.SiteFailed, Problem: "rotate", Expires: now.Add(-time.Hour)},
+		{Route: "e/x", State: ownapi.SiteReady, AuthProblem: "no service"},
+	}, now) {
+		got = append(got, p.Severity+": "+p.Name+" "+p.Text+" → "+p.Command)
+	}
+	if diff := cmp.Diff([]string{
+		"info: a is waiting for its certificate → meshswarm web ls",
+		"error: b has no certificate: refused (next attempt: Jan 2 04:00 UTC) → meshswarm web retry b",
+		"warning: c has a certificate that expires at 2030-01-02 04:00 UTC: rotate → meshswarm web ls",
+		"error: d has a certificate that expired at 2030-01-02 02:00 UTC: rotate → meshswarm web ls",
+		"error: e/x rejects every visitor: no service → meshswarm web ls",
+	}, got); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -1,0 +1,89 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+)
+
+func TestFailingSites(t *testing.T) {
+	for name, c := range map[string]struct {
+		tasks            uint64
+		requests, errors float64
+		want             bool
+	}{
+		"wrong port":  {1, 0.2, 0.2, true},
+		"some errors": {1, 10, 9, false},
+		"idle":        {1, 0, 0, false},
+		"scaled to 0": {0, 1, 1, false},
+	} {
+		found := Swarm{
+			Services: []swarm.Service{
+				{ID: "s", ServiceStatus: &swarm.ServiceStatus{RunningTasks: c.tasks, DesiredTasks: c.tasks}},
+			},
+			Stats: ownapi.Stats{Sites: []ownapi.SiteStats{
+				{Route: "a.test", ServiceID: "s", Requests: 5},
+				{Route: "b.test", ServiceID: "s", Requests: c.requests, Errors: c.errors},
+			}},
+		}.Problems(now)
+		names := func(p Problem) bool { return strings.Contains(p.Text, "fails every request for b.test") }
+		if slices.ContainsFunc(found, names) != c.want {
+			t.Errorf("%s: got %q", name, lines(found))
+		}
+	}
+}
+
+func TestSiteProblemsNameTheCause(t *testing.T) {
+	services := []swarm.Service{{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop"}}}}
+	failing := func(route, cause string) ownapi.SiteStats {
+		return ownapi.SiteStats{Route: route, ServiceID: "s", Requests: 1, Errors: 1, Cause: cause}
+	}
+	for want, sites := range map[string][]ownapi.SiteStats{
+		"a.test with a status of 500 or more: the service at its auth-url": {failing("a.test", ownapi.CauseAuth)},
+		"remove the option tls":        {failing("a.test", ownapi.CauseHandshake)},
+		"not only on localhost":        {failing("a.test", "of a later version")},
+		"sites fail, including b.test": {failing("a.test", ""), failing("b.test", "")},
+		"timeout of a.test: t has answered none": {
+			{Route: "a.test", ServiceID: "s", HungTask: "t", Cause: ownapi.CauseTimeout}, failing("b.test", ""),
+		},
+	} {
+		found := failingSiteProblems(services, sites, nil, nil, now)
+		if len(found) != 1 || !strings.Contains(found[0].Text, want) {
+			t.Errorf("got %q, want %q", lines(found), want)
+		}
+	}
+}
+
+// TestClientsRaiseNoAlarm: only what does not depend on one client's behaviour is a warning or an error.
+func TestClientsRaiseNoAlarm(t *testing.T) {
+	const timeout, task = ownapi.CauseTimeout, ownapi.CauseTask
+	for name, c := range map[string]struct {
+		site ownapi.SiteStats
+		want string
+	}{
+		"abandoned requests":         {ownapi.SiteStats{Abandoned: 1}, ""},
+		"a task without timeouts":    {ownapi.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
+		"a limit of the node":        {ownapi.SiteStats{Errors: 1, Cause: ownapi.CauseNode}, ""},
+		"one client's errors":        {ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
+		"one client's timeouts":      {ownapi.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},
+		"one client that is refused": {ownapi.SiteStats{Errors: 1, OneClient: true}, Warning},
+		"the node's probe fails, too": {
+			ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true, FailsProbe: true}, Warning,
+		},
+		"the errors of several":        {ownapi.SiteStats{Errors: 1, Cause: task}, Error},
+		"a task that keeps timing out": {ownapi.SiteStats{HungTask: "t", Cause: timeout}, Warning},
+	} {
+		c.site.Route, c.site.ServiceID, c.site.Requests = "a.test", "s", 1
+		got := ""
+		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []ownapi.SiteStats{c.site}, nil, nil, now) {
+			got += p.Severity
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package health
+
+import (
+	"context"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// Swarm is the state of a swarm that the checks examine.
+type Swarm struct {
+	// Nodes have the state "unknown" if a restored swarm knows them only from its backup.
+	Nodes []swarm.Node
+	// Services have their status, and Tasks include those that have ended.
+	Services []swarm.Service
+	Tasks    []swarm.Task
+	// Runs has the scheduled jobs, by ID.
+	Runs map[string]state.Runs
+	// Stats may be empty.
+	Stats ownapi.Stats
+}
+
+// Lists are the calls of Docker's client that Read makes.
+type Lists interface {
+	NodeList(context.Context, swarm.NodeListOptions) ([]swarm.Node, error)
+	ServiceList(context.Context, swarm.ServiceListOptions) ([]swarm.Service, error)
+	TaskList(context.Context, swarm.TaskListOptions) ([]swarm.Task, error)
+}
+
+// Read asks a manager for a Swarm. A caller that has recent statistics passes them, any other nil.
+func Read(ctx context.Context, lists Lists, manager ownapi.Client, stats *ownapi.Stats) (s Swarm, err error) {
+	if s.Nodes, err = lists.NodeList(ctx, swarm.NodeListOptions{}); err != nil {
+		return s, err
+	}
+	if s.Services, err = lists.ServiceList(ctx, swarm.ServiceListOptions{Status: true}); err != nil {
+		return s, err
+	}
+	if s.Tasks, err = lists.TaskList(ctx, swarm.TaskListOptions{}); err != nil {
+		return s, err
+	}
+	if s.Runs, err = manager.RunsOf(ctx, s.Services); err != nil {
+		return s, err
+	}
+	if stats != nil {
+		s.Stats = *stats
+	} else {
+		s.Stats, _ = manager.Stats(ctx) // the other problems are worth showing without them
+	}
+	s.Nodes = withUnheard(s.Nodes, s.Stats.Restored)
+	return s, nil
+}

@@ -1,0 +1,161 @@
+package apiserver
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/filters"
+	timetypes "github.com/docker/docker/api/types/time"
+
+	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// getEvents merges the swarm's events, which managers have, with those of the node's engine. Events of sandboxes are
+// left out, as in the list of containers.
+func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+	if err := httputils.ParseForm(r); err != nil {
+		return err
+	}
+	since, err := eventTime(r.Form.Get("since"), s.cfg.Now())
+	if err != nil {
+		return err
+	}
+	until, err := eventTime(r.Form.Get("until"), s.cfg.Now())
+	if err != nil {
+		return err
+	}
+	if !until.IsZero() && until.Before(since) {
+		return apierr.Invalid("`since` time (%s) cannot be after `until` time (%s)", r.Form.Get("since"),
+			r.Form.Get("until"))
+	}
+	f, err := filters.FromJSON(r.Form.Get("filters"))
+	if err != nil {
+		return err
+	}
+	version, err := s.engine.negotiate(ctx, vars["version"])
+	if err != nil {
+		return err
+	}
+	s.eventBuffer.CatchUp(ctx)
+	past, reader, end := s.eventBuffer.Subscribe()
+	defer end()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	resp, err := s.engine.do(ctx, http.MethodGet, "/v"+version+"/events", r.Form, nil)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		copyResponse(w, resp)
+		return nil
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusOK)
+	out := &eventWriter{w: w, rc: http.NewResponseController(w), failed: cancel, own: includesSandboxes(f)}
+	_ = out.rc.Flush()
+	ours := func(e events.Message) {
+		at := time.Unix(0, e.TimeNano)
+		if control.MatchEvent(f, e) && (until.IsZero() || at.Before(until)) {
+			text, err := json.Marshal(e)
+			if err == nil {
+				out.write(text)
+			}
+		}
+	}
+	if !since.IsZero() {
+		for _, e := range past {
+			if !time.Unix(0, e.TimeNano).Before(since) {
+				ours(e)
+			}
+		}
+	}
+	// The engine ends the stream: it gets the same until.
+	done := make(chan error, 1)
+	go func() { done <- out.copy(resp.Body, s.containers.connections.showFirstIDs) }()
+	for {
+		select {
+		case e, ok := <-reader.Events:
+			if !ok { // the client is too slow
+				cancel()
+				<-done
+				return nil
+			}
+			ours(e)
+		case <-done:
+			return nil
+		}
+	}
+}
+
+// eventTime parses a time in the forms of Docker's client: seconds with a fraction, a date, or a duration before now.
+func eventTime(text string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	ts, err := timetypes.GetTimestamp(text, now)
+	if err != nil {
+		return time.Time{}, apierr.Invalid("%w", err)
+	}
+	sec, nano, err := timetypes.ParseTimestamps(ts, -1)
+	if err != nil {
+		return time.Time{}, apierr.Invalid("%w", err)
+	}
+	if sec == -1 {
+		return time.Time{}, nil
+	}
+	return time.Unix(sec, nano), nil
+}
+
+// eventWriter writes the swarm's and the engine's events to one response, without interleaving their bytes.
+type eventWriter struct {
+	mu     sync.Mutex
+	w      io.Writer
+	rc     *http.ResponseController
+	failed func() // called when the client has left
+	own    bool   // include events of sandboxes
+}
+
+func (e *eventWriter) write(event []byte) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	_, err := e.w.Write(append(event, '\n'))
+	if err == nil {
+		err = e.rc.Flush()
+	}
+	if err != nil {
+		e.failed()
+	}
+}
+
+func (e *eventWriter) copy(r io.Reader, show func([]byte) []byte) error {
+	for in := json.NewDecoder(r); ; {
+		var event json.RawMessage
+		if err := in.Decode(&event); err != nil {
+			if errors.Is(err, io.EOF) {
+				err = nil
+			}
+			return err
+		}
+		if e.own || !ofSandbox(event) {
+			e.write(show(event))
+		}
+	}
+}
+
+func ofSandbox(event []byte) bool {
+	var e events.Message
+	if json.Unmarshal(event, &e) != nil {
+		return false
+	}
+	return e.Actor.Attributes[state.LabelSandbox] != ""
+}

@@ -1,0 +1,136 @@
+package apiserver
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/swarm"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/internal/jsonbody"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
+)
+
+// lingerTime is how long a client may go on uploading after its import has been answered.
+const lingerTime = 10 * time.Second
+
+// linger lets an import be answered while its client still uploads. The caller calls done after the answer. If the
+// connection were closed at once, the client would see a broken pipe instead of the error.
+func linger(w http.ResponseWriter, r *http.Request) (done func()) {
+	w.Header().Set("Connection", "close") // or the server would wait for more of the body before it answers
+	return func() {
+		c := http.NewResponseController(w)
+		if c.Flush() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
+			_, _ = io.Copy(io.Discard, r.Body)
+		}
+	}
+}
+
+// nodeHandler answers a request about this node itself.
+type nodeHandler func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
+
+// nodeHandler returns the handler of a route below ownapi.PathNode, nil if there is none. A node serves the same
+// routes to managers without that prefix, beside the task proxy.
+func (s *Server) nodeHandler(path string) nodeHandler {
+	switch path {
+	case ownapi.PathNodeLog:
+		return s.serveLog
+	case ownapi.PathNodeLogs:
+		return s.serveNodeLogs
+	case ownapi.PathNodeRefusals:
+		return s.serveRefusals
+	case ownapi.PathNodeAudit:
+		return s.serveAudit
+	case ownapi.PathNodeProgram:
+		return s.serveProgram
+	case ownapi.PathNodeUpgrade:
+		return s.serveUpgrade
+	case ownapi.PathNodeCheck:
+		return s.serveCheck
+	case ownapi.PathNodeDoctor:
+		return s.serveDoctor
+	case ownapi.PathNodeDF:
+		return s.serveDiskUsage
+	case ownapi.PathNodeRehearse:
+		return s.serveRehearse
+	case ownapi.PathNodePrune:
+		return s.servePrune
+	case ownapi.PathNodeExport, ownapi.PathNodeImport:
+		return func(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+			if m, _ := s.cfg.Member(); m.VolumeArchive != nil {
+				return m.VolumeArchive(ctx, w, r)
+			}
+			return apierr.Unavailable("this node is in no swarm")
+		}
+	}
+	return nil
+}
+
+// serveCheck answers ownapi.PathNodeCheck.
+func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+	var check state.NodeCheck
+	if err := jsonbody.Decode(r.Body, ownapi.MaxCheck, &check); err != nil {
+		return apierr.Invalid("the check: %w", err)
+	}
+	m, _ := s.cfg.Member()
+	if m.Check == nil {
+		return apierr.Unavailable("this node is in no swarm")
+	}
+	found, err := m.Check(ctx, check)
+	if err != nil {
+		return err
+	}
+	found.Socket = s.cfg.Socket
+	return httputils.WriteJSON(w, http.StatusOK, found)
+}
+
+// serveDoctor answers ownapi.PathNodeDoctor.
+func (s *Server) serveDoctor(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
+	if s.cfg.Doctor == nil {
+		return apierr.Unavailable("this node was not started by `meshswarm up`, and cannot check its machine")
+	}
+	found, err := s.cfg.Doctor(ctx)
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, found)
+}
+
+// onNode returns a handler that passes a request for path to the node {id}. The ID "self" needs no manager and no
+// swarm. ifDown ends the error for a node that is down.
+func (s *Server) onNode(path, ifDown string) httputils.APIFunc {
+	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+		if vars["id"] == "self" {
+			return s.nodeHandler(path)(ctx, w, r)
+		}
+		_, v, err := s.backend.View()
+		if st := s.cfg.Node.Status(); err != nil && (vars["id"] == st.Hostname || vars["id"] == st.NodeID) {
+			return s.nodeHandler(path)(ctx, w, r) // a worker knows only itself
+		}
+		if err != nil {
+			return err
+		}
+		m, _ := s.cfg.Member()
+		needed := feature.OfNodeRoute(r.Method, path)
+		switch n, err := control.FindWorkingNode(v, vars["id"]); {
+		case err != nil:
+			return err
+		case n.ID == s.cfg.Node.Status().NodeID:
+			return s.nodeHandler(path)(ctx, w, r)
+		case n.Status.State == swarm.NodeStateDown || m.Dialer == nil:
+			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
+		case needed != feature.Base && !needed.At(state.ProgramOf(n.Description).Level):
+			return apierr.NotSupported("%s needs %s on node %s: run `meshswarm upgrade`", needed, needed.Release(),
+				n.Name())
+		default:
+			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, ownapi.PathNode))
+		}
+	}
+}

@@ -1,0 +1,208 @@
+package apiserver
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/volume"
+	"github.com/google/go-cmp/cmp"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// ownRoutes returns the routes below /meshswarm/ by method and path, each with the least role that may call it.
+func ownRoutes(s *Server) map[string]string {
+	all := map[string]string{}
+	for _, rt := range s.routes {
+		if !strings.HasPrefix(rt.path, "/meshswarm/") {
+			continue
+		}
+		role := access.Viewer
+		request := httptest.NewRequest(rt.method, "/", nil)
+		if _, err := access.Admit(access.Rights{Role: role, Logs: true}, request, rt.path, ""); err != nil {
+			role = access.Admin
+		}
+		all[rt.method+" "+rt.path] = role
+	}
+	return all
+}
+
+// TestOwnRoutesAreDocumented: docs/reference/api.md lists the own routes and no others, and says who may call them.
+func TestOwnRoutesAreDocumented(t *testing.T) {
+	text, err := os.ReadFile("../../docs/reference/api.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	documented := map[string]string{}
+	rows := regexp.MustCompile("(?m)^\\| (.+?) \\| `(/.+?)` \\| (\\w+)")
+	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
+		for method := range strings.SplitSeq(row[1], ", ") {
+			documented[method+" "+row[2]] = row[3]
+		}
+	}
+	s, _ := start(t, Config{Node: &fakeNode{}})
+	if diff := cmp.Diff(documented, ownRoutes(s)); diff != "" {
+		t.Errorf("docs/reference/api.md (-) is not what the server has (+):\n%s", diff)
+	}
+}
+
+// TestOwnClientRequests: the client has a method for each own route, which sends what released nodes understand.
+func TestOwnClientRequests(t *testing.T) {
+	s, node := start(t, Config{Node: &fakeNode{}})
+	missing, ctx := ownRoutes(s), t.Context()
+	var sent string
+	c := ownapi.Client{Node: node, Send: func(r *http.Request) (*http.Response, error) {
+		sent = r.Method + " " + strings.TrimPrefix(r.URL.RequestURI(), "/meshswarm")
+		if r.Body != nil {
+			body, _ := io.ReadAll(r.Body)
+			sent = strings.TrimSpace(sent + " " + string(body))
+		}
+		if rt, _ := s.match(r.Method, r.URL.Path); rt != nil {
+			delete(missing, rt.method+" "+rt.path)
+		} else {
+			t.Errorf("%s has no route", sent)
+		}
+		return nil, io.EOF
+	}}
+	data, named := []byte("content"), filters.NewArgs(filters.Arg("name", "a"))
+	const filter = "?filters=%7B%22name%22%3A%7B%22a%22%3Atrue%7D%7D"
+	for want, call := range map[string]func(){
+		"GET /machine":                      func() { c.Machine(ctx) },
+		"GET /logs?grep=a":                  func() { c.Logs(ctx, "", map[string][]string{"grep": {"a"}}) },
+		"GET /stacks/shop/logs?tail=1":      func() { c.Logs(ctx, "shop", map[string][]string{"tail": {"1"}}) },
+		"GET /engine":                       func() { c.Engine(ctx) },
+		"GET /peers?measure=1&node=n":       func() { c.Peers(ctx, ownapi.ProbeOptions{Node: "n", Measure: true}) },
+		"GET /authority":                    func() { c.Authority(ctx) },
+		"GET /managers":                     func() { c.Managers(ctx) },
+		"POST /down":                        func() { c.Down(ctx) },
+		"POST /backup content":              func() { c.Backup(ctx, data) },
+		"GET /state":                        func() { c.State(ctx) },
+		"GET /index":                        func() { c.Index(ctx) },
+		"GET /stats":                        func() { c.Stats(ctx) },
+		"GET /stats/services/a%3Fb":         func() { c.ServiceStats(ctx, "a?b") },
+		"GET /stats/nodes/n":                func() { c.NodeStats(ctx, "n") },
+		"GET /metrics":                      func() { c.Metrics(ctx) },
+		"GET /nodes/n/log?follow=1&tail=0":  func() { c.NodeLog(ctx, "n", "0", true) },
+		"GET /nodes/n/audit?tail=3":         func() { c.Audit(ctx, "n", "3") },
+		"GET /nodes/n/program?inspect=1":    func() { c.Program(ctx, "n", true) },
+		"PUT /nodes/n/program?sha256=s ELF": func() { c.SendProgram(ctx, "n", "s", strings.NewReader("ELF")) },
+		"DELETE /nodes/n/program":           func() { c.RemovePrograms(ctx, "n") },
+		"GET /nodes/n/df":                   func() { c.DiskUsage(ctx, "n") },
+		"POST /nodes/n/prune?all=1":         func() { c.PruneNode(ctx, "n", true) },
+		"GET /nodes/n/doctor":               func() { c.Doctor(ctx, "n") },
+		`POST /nodes/n/check {}`:            func() { _, _ = c.CheckNode(ctx, "n", state.NodeCheck{}) },
+		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, ownapi.DryRunRequest{}) },
+		"GET /services/web/explain":         func() { c.Explain(ctx, "web") },
+		"GET /services/web/egress":          func() { c.Egress(ctx, "web") },
+		"GET /runs":                         func() { c.Runs(ctx) },
+		"POST /services/web/run":            func() { c.Run(ctx, "web") },
+		"POST /services/web/rebalance":      func() { c.Rebalance(ctx, "web") },
+		"POST /ingress/move?subnet=x":       func() { c.MoveIngress(ctx, "x") },
+		"GET /secrets/s/files":              func() { c.ProjectFiles(ctx, "s") },
+		`POST /secrets/s/files ""`:          func() { c.ReadProjectFiles(ctx, "s", nil) },
+		"POST /secrets/s/compare content":   func() { c.CompareSecret(ctx, "s", data) },
+		"POST /stacks/s/rotated?kind=secret&of=n content": func() {
+			c.WasRotated(ctx, state.ContentName{Kind: state.KindSecret, Stack: "s", Name: "n"}, data)
+		},
+		"POST /secrets/s/rotate content":   func() { c.Rotate(ctx, state.KindSecret, "s", data) },
+		"POST /configs/s/rotate content":   func() { c.Rotate(ctx, state.KindConfig, "s", data) },
+		"GET /volumes" + filter:            func() { c.Volumes(ctx, named) },
+		"POST /volumes/prune" + filter:     func() { c.PruneVolumes(ctx, named) },
+		"GET /stacks/s/volumes":            func() { c.StackVolumes(ctx, "s") },
+		"POST /stacks/s/discard null":      func() { c.DiscardVolumes(ctx, "s", nil) },
+		"POST /access/ada/update {}":       func() { c.UpdateUser(ctx, "ada", ownapi.AccessUpdate{}) },
+		"DELETE /volumes/v?force=1&node=n": func() { c.RemoveVolume(ctx, "v", "n", true) },
+		"GET /webhooks":                    func() { c.Webhooks(ctx) },
+		"POST /webhooks/ops/test":          func() { c.TestWebhook(ctx, "ops") },
+		"DELETE /webhooks/ops":             func() { c.RemoveWebhook(ctx, "ops") },
+		"GET /access/self":                 func() { c.Self(ctx) },
+		"GET /access":                      func() { c.Users(ctx) },
+		"DELETE /access/ada":               func() { c.RemoveUser(ctx, "ada") },
+
+		`POST /networks/n/share {"Stacks":["a"]}`: func() { c.Share(ctx, state.KindNetwork, "n", []string{"a"}) },
+		`POST /secrets/s/share {"Stacks":null}`:   func() { c.Share(ctx, state.KindSecret, "s", nil) },
+		`POST /configs/s/share {"Stacks":null}`:   func() { c.Share(ctx, state.KindConfig, "s", nil) },
+
+		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
+		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
+
+		"POST /images/plan {}":      func() { _, _ = c.PlanBuild(ctx, ownapi.Build{}) },
+		"GET /images/known?image=i": func() { _, _ = c.KnownTag(ctx, "i") },
+		"POST /images/bases {}":     func() { _ = c.ProvideBases(ctx, ownapi.Build{}) },
+		"POST /images/i/tag {}":     func() { _, _ = c.TagBuild(ctx, "i", ownapi.Build{}) },
+
+		"GET /networks/n/resolve?name=db": func() { c.Resolve(ctx, "n", "db") },
+
+		"GET /stacks/s/progress?from=2&number=1": func() { c.DeployProgress(ctx, "s", 1, 2, false) },
+		"POST /stacks/s/check {}":                func() { c.CheckStack(ctx, "s", ownapi.StackCheck{}) },
+		`POST /stacks/s/submit {"Services":null,"Listed":null}`: func() {
+			c.SubmitDeploy(ctx, "s", ownapi.DeployRequest{})
+		},
+
+		"POST /stacks/s/stop?force=1":      func() { c.StopStack(ctx, "s", true) },
+		"POST /stacks/s/start":             func() { c.StartStack(ctx, "s") },
+		"GET /stacks/s/history":            func() { c.Deploys(ctx, "s") },
+		"DELETE /stacks/s/history":         func() { c.RemoveDeploys(ctx, "s") },
+		"POST /services/web/command {}":    func() { c.CreateOneOff(ctx, "web", ownapi.OneOffSpec{}) },
+		"POST /services/web/login?image=i": func() { c.RenewLogin(ctx, "web", "i", "") },
+		"POST /services/web/files {}":      func() { c.CreateFiles(ctx, "web", ownapi.FilesSpec{}) },
+		"POST /commands/t/start":           func() { c.StartOneOff(ctx, "t") },
+		"DELETE /commands/t":               func() { c.RemoveOneOff(ctx, "t") },
+		"POST /commands/t/stop":            func() { c.StopOneOff(ctx, "t") },
+
+		"GET /sites":                  func() { c.Sites(ctx) },
+		"GET /sites/authority":        func() { c.SiteAuthority(ctx) },
+		"POST /sites/shop.test/retry": func() { c.RetryCertificate(ctx, "shop.test") },
+
+		"GET /snapshots?volume=v":                   func() { c.Snapshots(ctx, "v") },
+		"POST /volumes/v/snapshot?as=w&id=i&node=n": func() { c.ReadSnapshot(ctx, "v", "i", "n", "w", nil) },
+		"POST /volumes/v/restore?id=i":              func() { c.RestoreVolume(ctx, "v", "i") },
+		"POST /volumes/v/snapshots":                 func() { c.TakeSnapshot(ctx, "v") },
+		"DELETE /volumes/v/snapshots?id=i":          func() { c.RemoveSnapshot(ctx, "v", "i") },
+		`POST /backups {"Store":"","Key":null}`:     func() { c.KeepBackups(ctx, ownapi.BackupSetting{}) },
+		"DELETE /backups":                           func() { c.StopBackups(ctx) },
+		"POST /backups/verify":                      func() { c.VerifyBackups(ctx, func(string) {}) },
+		`POST /backups/take-over`:                   func() { c.TakeOver(ctx) },
+		`POST /backups/schedule {"Every":0}`:        func() { c.ScheduleVerification(ctx, 0) },
+		"POST /volumes/v/spare?id=i":                func() { c.SpareSnapshot(ctx, "v", "i") },
+
+		`POST /webhooks/create {"Name":"ops","URL":"u","Type":""}`: func() {
+			c.CreateWebhook(ctx, ownapi.WebhookSpec{Name: "ops", URL: "u"})
+		},
+		"GET /volumes/v/set":          func() { c.VolumeSet(ctx, "v") },
+		"POST /volumes/v/move?to=n":   func() { c.MoveVolume(ctx, "v", "n") },
+		"DELETE /volumes/v/move":      func() { c.CancelMove(ctx, "v") },
+		"POST /volumes/v/failover {}": func() { c.FailOver(ctx, "v", ownapi.Failover{}) },
+
+		`POST /volumes/create?node=n {"Name":"v"}`: func() {
+			c.CreateVolume(ctx, "n", volume.CreateOptions{Name: "v"})
+		},
+		"POST /nodes/n/upgrade?drain-timeout=0s&sha256=s&timeout=5s": func() {
+			c.Upgrade(ctx, "n", ownapi.Upgrade{SHA256: "s", Timeout: 5 * time.Second})
+		},
+	} {
+		call()
+		if sent != want {
+			t.Errorf("sent %s, want %s", sent, want)
+		}
+	}
+	c.AddUser(ctx, access.Request{Rights: access.Rights{Name: "ada"}})
+	if !strings.HasPrefix(sent, `POST /access/create {"Name":"ada"`) {
+		t.Errorf("sent %s", sent)
+	}
+	delete(missing, "POST "+ownapi.PathRecordImage) // only managers call it
+	for route := range missing {
+		if !strings.HasSuffix(route, ownapi.PathTask) { // the client's own tests have it
+			t.Errorf("the client has no method for %s", route)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package apiserver
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
+)
+
+// removedRoutes are the released routes that are gone on purpose. Only commands before 0.6 called them.
+var removedRoutes = map[string]struct{ replacement, auditAction string }{
+	"POST /meshswarm/stacks/{name}/deploy":  {"POST /meshswarm/stacks/{name}/submit", "stack deploy"},
+	"POST /meshswarm/stacks/{name}/outcome": {"GET /meshswarm/stacks/{name}/progress", ""},
+	"POST /meshswarm/services/{id}/restore": {"POST /meshswarm/stacks/{name}/submit", "service restore"},
+}
+
+// isRecording reports whether the tests write the lists of a new release, which must not have removedRoutes.
+func isRecording() bool { return os.Getenv("UPDATE_RELEASED") != "" }
+
+// TestReleasedRoutes: the socket has all routes of a released version, and supports its versions of Docker's API.
+func TestReleasedRoutes(t *testing.T) {
+	s, err := New(Config{Socket: "none", Node: &fakeNode{}, Engine: deadEngine(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	routes := map[string]string{}
+	for _, r := range s.routes {
+		routes[r.method+" "+r.path] = ""
+	}
+	if s.fallback("GET", "/images/json").path == "engine" {
+		routes["any other path"] = "the engine answers"
+	}
+	for removed, r := range removedRoutes {
+		if _, exists := routes[removed]; exists {
+			t.Errorf("%s is listed as removed, but exists", removed)
+		}
+		if _, exists := routes[r.replacement]; !exists {
+			t.Errorf("%s replaces %s, but does not exist", r.replacement, removed)
+		}
+		if !isRecording() {
+			routes[removed] = ""
+		}
+	}
+	releasedtest.Check(t, "routes", routes, nil)
+
+	var first, last int
+	if _, err := fmt.Sscanf(MinVersion+" "+MaxVersion, "1.%d 1.%d", &first, &last); err != nil {
+		t.Fatal(err)
+	}
+	versions := map[string]string{}
+	for v := first; v <= last; v++ {
+		versions[fmt.Sprintf("Docker API v1.%d", v)] = ""
+	}
+	releasedtest.Check(t, "versions", versions, nil)
+}
+
+// TestReleasedAuditActions: the audit log names each change as a released version did, because programs search it.
+func TestReleasedAuditActions(t *testing.T) {
+	s, err := New(Config{Socket: "none", Node: &fakeNode{}, Engine: deadEngine(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	today := map[string]string{}
+	for _, r := range s.routes {
+		if r.method == http.MethodGet || r.method == http.MethodHead || strings.Contains(r.path, "...") ||
+			!strings.HasPrefix(r.path, "/") {
+			continue
+		}
+		path := regexp.MustCompile(`\{.*?\}`).ReplaceAllString(r.path, "NAME")
+		kind, verb, _ := describeChange(httptest.NewRequest(r.method, path, nil), path)
+		if action := strings.TrimSpace(kind + " " + verb); !slices.Contains(changesNothing, action) {
+			today[r.method+" "+r.path] = action
+		}
+	}
+	for removed, r := range removedRoutes {
+		if !isRecording() {
+			today[removed] = r.auditAction
+		}
+	}
+	// These names were those of other actions. The upgrade guide lists them.
+	corrected := map[string][]string{
+		"volume snapshot":  {"volume snapshot read"},
+		"volume snapshots": {"volume snapshot"},
+		"volume remove":    {"volume snapshot remove", "volume move cancel"},
+	}
+	releasedtest.Check(t, "audit-actions", today,
+		func(was, now string) bool { return slices.Contains(corrected[was], now) })
+}

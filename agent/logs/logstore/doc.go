@@ -1,0 +1,15 @@
+// Package logstore keeps logs on a node's disk, compressed and within a budget of size and age, and searches them. It
+// does not know where lines come from: agent/logs/tasklog copies those of tasks from the engine.
+//
+// A series is the log of one source, and only grows. It is stored in segments: files of zstd frames, which zstdcat
+// reads as "TIME STREAM TEXT". Skippable frames hold the index. The first one of a file has the source, the times and
+// the valid length, and is rewritten only after the lines are on the disk, so a crash needs no recovery. One before
+// each frame of lines has its times and size, so a search decompresses only the frames that it needs. The memory of a
+// Store depends on the number of files, which is limited.
+//
+// Any goroutine may append and search. Run deletes what has become too old.
+//
+//	store.go     the list of segments       segment.go   the format of a file
+//	append.go    writing                    budget.go    what is deleted, and when nothing is written
+//	view.go      a search                   scan.go      reading one segment; tail.go: where the last lines begin
+package logstore

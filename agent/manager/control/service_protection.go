@@ -1,0 +1,291 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/state"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
+)
+
+// Docker's clients ignore the Compose keys that protect a stack, and send specs without their labels. This file puts
+// the labels back, unless scope.LabelAllowRemoval says that they are left out on purpose.
+
+// protection is a setting of a stack's service that no client removes by accident.
+type protection struct {
+	// name stands for it in scope.LabelAllowRemoval.
+	name string
+	// noun names it in a warning. It is "" for the defaults of a stack, which nobody has asked for.
+	noun string
+	// labels returns the labels that carry the protection over from the present spec to the next.
+	labels func(next, present *swarm.ServiceSpec) map[string]string
+	// rollsBack is set if a rollback takes it away, together with the update that has added it.
+	rollsBack bool
+}
+
+// protections has those first that the later ones depend on.
+var protections = []protection{
+	{name: "volumes", labels: sameLabels(state.LabelKeepUnnamed, state.LabelUnnamedGeneration,
+		state.LabelVolumePlacement)},
+	{name: "backup", noun: "backup settings", labels: backupLabels},
+	{name: "replication", noun: "replication", labels: replicationLabels},
+	{name: "sites", noun: "sites", labels: sameLabels(state.LabelWeb), rollsBack: true},
+	{name: "probes", labels: probeLabels, rollsBack: true},
+	{name: "addresses", noun: "bound addresses", labels: addressLabels},
+	{name: "egress", noun: "egress list", labels: sameLabels(egresslist.Label)},
+	{name: "variables", noun: "secrets as variables", labels: secretEnvLabels, rollsBack: true},
+}
+
+// forClient returns the backend for a request that carries the specs of services.
+func (b *Backend) forClient(r *http.Request) *Backend {
+	own := *b
+	own.isOtherClient = !strings.Contains(r.UserAgent(), egresslist.UserAgentToken)
+	return &own
+}
+
+// keepProtection gives the next spec of a stack's service the labels that its client may have left out only because it
+// does not know them. It refuses a spec that contradicts them, and otherwise returns a warning that names them.
+func (b *Backend) keepProtection(next, present *swarm.ServiceSpec) (warning []string, _ error) {
+	state.KeepProjectBinds(next, present) // only a deploy of today's command knows them
+	if !b.isOtherClient || present.Labels[state.LabelStack] == "" {
+		return nil, nil
+	}
+
+	removable, err := removableProtections(next.Labels)
+	if err != nil {
+		return nil, err
+	}
+
+	var names, nouns []string
+	for _, p := range protections {
+		if slices.Contains(removable, p.name) {
+			continue
+		}
+
+		isKept, err := p.keep(next, present)
+		if err != nil {
+			return nil, apierr.Invalid("service %s has a protection (%s) that does not fit this update: %w. To give "+
+				"it up, %s", next.Name, p.name, err, howToRemove(p.name))
+		}
+		if isKept && p.noun != "" {
+			names = append(names, p.name)
+			nouns = append(nouns, p.noun)
+		}
+	}
+	keepRenewal(next, present)
+
+	if len(names) == 0 {
+		return nil, nil
+	}
+	return warnings(fmt.Sprintf("service %s keeps its %s, which this update leaves out; to remove that, %s", next.Name,
+		strings.Join(nouns, ", "), howToRemove(names...))), nil
+}
+
+// keep adds the protection's labels that next lacks, and reports whether there were any. The error says why they
+// do not fit.
+func (p protection) keep(next, present *swarm.ServiceSpec) (isKept bool, _ error) {
+	labels := map[string]string{}
+	maps.Copy(labels, p.labels(next, present))
+	maps.Copy(labels, next.Labels)
+	if len(labels) == len(next.Labels) {
+		return false, nil
+	}
+
+	sent := *next
+	next.Labels = labels // other specs may share the old map
+
+	if err := whyInvalid(*next); err != nil && whyInvalid(sent) == nil {
+		return false, err
+	}
+	return true, nil
+}
+
+func whyInvalid(spec swarm.ServiceSpec) error {
+	_, err := validate.Service(deploy.CloneSpec(spec))
+	return err
+}
+
+func howToRemove(names ...string) string {
+	return fmt.Sprintf("add the label %s=%s (under deploy.labels, or with --label-add)", scope.LabelAllowRemoval,
+		strings.Join(names, ","))
+}
+
+// removableProtections returns the names in scope.LabelAllowRemoval.
+func removableProtections(labels map[string]string) ([]string, error) {
+	var known []string
+	for _, p := range protections {
+		known = append(known, p.name)
+	}
+
+	value := labels[scope.LabelAllowRemoval]
+	names := strings.Fields(strings.ReplaceAll(value, ",", " "))
+	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) }) {
+		return nil, apierr.Invalid("invalid label %s=%q: must list some of %s", scope.LabelAllowRemoval, value,
+			strings.Join(known, ", "))
+	}
+	return names, nil
+}
+
+// sameLabels returns a protection.labels for labels that fit any spec.
+func sameLabels(keys ...string) func(next, present *swarm.ServiceSpec) map[string]string {
+	return func(_, present *swarm.ServiceSpec) map[string]string { return pickLabels(present.Labels, keys...) }
+}
+
+func pickLabels(labels map[string]string, keys ...string) map[string]string {
+	picked := maps.Clone(labels)
+	maps.DeleteFunc(picked, func(key, _ string) bool { return !slices.Contains(keys, key) })
+	return picked
+}
+
+// backupLabels returns the user's choices of what the swarm's backup includes.
+func backupLabels(_, present *swarm.ServiceSpec) map[string]string {
+	var keys []string
+	if !state.OnlyEnablesOptions(present.Labels) { // otherwise the label belongs to the replication
+		keys = append(keys, state.LabelVolumeBackup)
+	}
+	for key := range present.Labels {
+		if strings.HasPrefix(key, state.LabelMountBackup) {
+			keys = append(keys, key)
+		}
+	}
+	return pickLabels(present.Labels, keys...)
+}
+
+// replicationLabels returns the labels of x-copies, as long as there is a volume to copy. A client that sends the main
+// one knows them all, and so has left the others out on purpose.
+func replicationLabels(next, present *swarm.ServiceSpec) map[string]string {
+	mainLabel := state.LabelVolumeCopies
+	if _, isCounted := present.Labels[mainLabel]; !isCounted {
+		mainLabel = state.LabelVolumeOffSite
+	}
+	_, isKnown := next.Labels[mainLabel]
+
+	policy, _ := state.ParseCopyPolicy(present.Labels)
+	if isKnown || (policy.Active() && !validate.HasVolumesToCopy(next)) {
+		return nil
+	}
+
+	keys := state.CopyLabels()
+	if state.OnlyEnablesOptions(present.Labels) {
+		keys = append(keys, state.LabelVolumeBackup)
+	}
+	return pickLabels(present.Labels, keys...)
+}
+
+func probeLabels(next, present *swarm.ServiceSpec) map[string]string {
+	if next.Labels[state.LabelWeb] == "" {
+		return nil
+	}
+	return pickLabels(present.Labels, state.LabelProbe)
+}
+
+// addressLabels returns the addresses of the ports that next publishes. A port that gets another number keeps them.
+func addressLabels(next, present *swarm.ServiceSpec) map[string]string {
+	if next.EndpointSpec == nil || present.EndpointSpec == nil {
+		return nil
+	}
+
+	labelOf := func(p swarm.PortConfig) string { return state.LabelPublish + state.PortName(p) }
+	was, is := publishedNames(present.EndpointSpec), publishedNames(next.EndpointSpec)
+
+	labels := map[string]string{}
+	for _, p := range next.EndpointSpec.Ports {
+		for _, old := range present.EndpointSpec.Ports {
+			isSame := state.PortName(old) == state.PortName(p)
+			hasSameTarget := old.TargetPort == p.TargetPort && state.Protocol(old) == state.Protocol(p)
+			isRenumbered := hasSameTarget && !was[state.PortName(p)] && !is[state.PortName(old)]
+
+			addresses := present.Labels[labelOf(old)]
+			if addresses != "" && p.PublishedPort != 0 && (isSame || isRenumbered) {
+				labels[labelOf(p)] = addresses
+			}
+		}
+	}
+	return labels
+}
+
+// secretEnvLabels returns the label of x-env, for the secrets that next still has, and the variables that it gives no
+// value. As a label of the service it gives the same revision, so no task restarts.
+func secretEnvLabels(next, present *swarm.ServiceSpec) map[string]string {
+	was, is := state.TaskSpecOf(present).ContainerSpec, state.TaskSpecOf(next).ContainerSpec
+	if was == nil || is == nil {
+		return nil
+	}
+	if _, isKnown := is.Labels[state.LabelSecretEnv]; isKnown {
+		return nil
+	}
+
+	pairs := slices.DeleteFunc(strings.Split(was.Labels[state.LabelSecretEnv], ","), func(pair string) bool {
+		alone := *is
+		alone.Labels = map[string]string{state.LabelSecretEnv: pair}
+		variables, _ := state.SecretVariables(&alone) // an error comes without variables
+		return len(variables) == 0
+	})
+	if len(pairs) == 0 {
+		return nil
+	}
+	return map[string]string{state.LabelSecretEnv: strings.Join(pairs, ",")}
+}
+
+// keepRenewal gives the containers the label of a renewal that the service keeps. Without it, all tasks would restart.
+func keepRenewal(next, present *swarm.ServiceSpec) {
+	was, is := present.TaskTemplate.ContainerSpec, next.TaskTemplate.ContainerSpec
+	if was == nil || is == nil {
+		return
+	}
+
+	generation := was.Labels[state.LabelUnnamedGeneration]
+	if generation == "" || generation != next.Labels[state.LabelUnnamedGeneration] {
+		return
+	}
+
+	labelled := *is
+	labelled.Labels = map[string]string{state.LabelUnnamedGeneration: generation}
+	maps.Copy(labelled.Labels, is.Labels)
+	next.TaskTemplate.ContainerSpec = &labelled
+}
+
+// keepStackProtection is keepProtection for a submitted deploy. The labels that a queued deploy is about to set count
+// as present.
+func (b *Backend) keepStackProtection(v state.View, d *state.Deploy) (notes []string, _ error) {
+	if !b.isOtherClient { // deploy.NextSpec keeps the project's paths
+		return nil, nil
+	}
+
+	present := map[string]swarm.ServiceSpec{}
+	for _, s := range servicesOf(v, d.Stack) {
+		present[s.Spec.Name] = s.Spec
+	}
+
+	for _, queued := range v.Deploys(d.Stack) {
+		if !queued.Unfinished() {
+			continue
+		}
+		for _, s := range queued.Services {
+			labels := map[string]string{}
+			maps.Copy(labels, present[s.Spec.Name].Labels)
+			maps.Copy(labels, s.Spec.Labels)
+			s.Spec.Labels = labels
+			present[s.Spec.Name] = s.Spec
+		}
+	}
+
+	for i := range d.Services {
+		spec := &d.Services[i].Spec
+		warning, err := b.keepProtection(spec, new(present[spec.Name]))
+		if err != nil {
+			return nil, err
+		}
+		notes = append(notes, warning...)
+	}
+	return notes, nil
+}

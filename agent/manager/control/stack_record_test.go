@@ -1,0 +1,55 @@
+package control
+
+import (
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/state"
+	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+)
+
+func TestRecordIsNotUndone(t *testing.T) {
+	older, today := &state.StackRecord{Defaults: 5}, &state.StackRecord{Defaults: 6}
+	noted := &state.StackRecord{Defaults: 6, Noted: []string{"a"}}
+	for name, c := range map[string]struct{ stored, sent, want *state.StackRecord }{
+		"the first record":          {nil, older, older},
+		"an adoption":               {older, today, today},
+		"a new note":                {today, noted, noted},
+		"a client without records":  {today, nil, today},
+		"planned before adopting":   {today, older, today},
+		"nothing new, and no write": {today, today, today},
+	} {
+		history := []*state.Deploy{{Number: 1}, {Number: 2, Record: c.stored}}
+		if got := nextRecord(history, c.sent); got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+		if writes := len(amendRecord(history, c.sent)) > 0; writes != (c.want != c.stored) {
+			t.Errorf("%s: a deploy without an entry stores the record: %t", name, writes)
+		}
+	}
+	future := &state.StackRecord{Defaults: defaults.Today + 1}
+	if checkRecord(&state.StackRecord{}) == nil || checkRecord(future) == nil {
+		t.Error("a record with unknown defaults is accepted")
+	}
+}
+
+func TestOlderDefaults(t *testing.T) {
+	service := func(stack, habits string) *state.Service {
+		labels := map[string]string{state.LabelStack: stack, state.LabelHabits: habits,
+			state.LabelKeepUnnamed: "true", state.LabelUnnamedGeneration: state.FirstGeneration}
+		return &state.Service{ID: stack, Spec: swarm.ServiceSpec{
+			Annotations:  swarm.Annotations{Name: stack + "_a", Labels: labels},
+			TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{}},
+		}}
+	}
+	v := viewOf(t, &state.Cluster{ID: "c", Level: state.Level},
+		service("of4", "names,slow-start"), &state.Deploy{Stack: "of4", Number: 1},
+		service("of5", "names,slow-start,peers,binds"), &state.Deploy{Stack: "of5", Number: 1, Safe: true},
+		service("today", ""), &state.Deploy{Stack: "today", Number: 1, Record: &state.StackRecord{Defaults: 6}},
+		service("docker", ""))
+	if d := cmp.Diff(map[string][]string{"of4": {"peers"}}, OlderDefaults(v)); d != "" {
+		t.Errorf("(-want +got):\n%s", d)
+	}
+}

@@ -1,0 +1,104 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/siteguard"
+)
+
+// stackView returns what a deploy sees of a stack.
+func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
+	sw := &deploy.Swarm{Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}}
+	sw.Sites = func() siteguard.Swarm { return siteguard.Of(v) }
+	tasks := newTaskView(v)
+	kept := map[string][]state.DataPath{}
+	for _, n := range v.Nodes() {
+		for _, p := range n.Paths {
+			if !p.Unused {
+				kept[p.Service] = append(kept[p.Service], p)
+			}
+		}
+	}
+	for _, s := range v.Services() {
+		switch {
+		case s.Spec.Labels[state.LabelStack] != stack, s.Spec.Labels[state.LabelTemporary] != "":
+		case visibleService(s):
+			shown := tasks.deployService(s)
+			shown.KeepsFiles = slices.ContainsFunc(kept[s.Spec.Name], func(p state.DataPath) bool {
+				return p.KeptFor(&s.Spec)
+			})
+			shown.MergesFiles, shown.LacksFiles = seededFiles(v, s)
+			sw.Services[s.Spec.Name] = shown
+		case slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return mayRun(v, t) }):
+			sw.Stopping[s.Spec.Name] = true
+		}
+	}
+	return sw
+}
+
+// seededFiles inspects the volumes that start with a project's files, on the node of the service's newest task. merges
+// is set if such a volume may have been changed, so that new files are merged into it, and lacks if it also has another
+// version of the files than the spec.
+func seededFiles(v state.View, s *state.Service) (merges, lacks bool) {
+	var newest *state.Task
+	for _, t := range v.TasksByService(s.ID) {
+		if t.NodeID != "" && (newest == nil || t.CreatedAt.After(newest.CreatedAt)) {
+			newest = t
+		}
+	}
+	c := s.Spec.TaskTemplate.ContainerSpec
+	if newest == nil || c == nil || v.Node(newest.NodeID) == nil {
+		return false, false
+	}
+	for _, m := range c.Mounts {
+		files, volume := state.SeedOf(c, m), v.Node(newest.NodeID).Volume(m.Source)
+		if files != nil && volume != nil && !volume.Unchanged {
+			merges = true
+			if volume.Seed != "" && volume.Seed != files.SecretID {
+				lacks = true
+			}
+		}
+	}
+	return merges, lacks
+}
+
+// mayRun reports whether a task has not ended, and is on a node that can report its end.
+func mayRun(v state.View, t *state.Task) bool {
+	return !state.Terminal(t.Status.State) && t.NodeID != "" && !isDown(v.Node(t.NodeID))
+}
+
+func isDown(n *state.Node) bool { return n == nil || n.Status.State == swarm.NodeStateDown }
+
+// deployService converts a service with its tasks.
+func (v *taskView) deployService(s *state.Service) *deploy.Service {
+	out := &deploy.Service{
+		Service: toService(s), Deploy: s.Deploy, RollbackCause: s.RollbackCause, Stopped: !s.Stopped.IsZero(),
+		Reasons: s.Reasons, Login: s.RegistryAuth, PreviousLogin: s.PreviousRegistryAuth,
+	}
+	out.UpdateStatus = shownUpdate(v.View, s)
+	name := func(id string) string { return v.network(id).Spec.Name }
+	out.Spec = deploy.NameNetworks(out.Spec, name)
+	if out.PreviousSpec != nil {
+		out.PreviousSpec = new(deploy.NameNetworks(*out.PreviousSpec, name))
+	}
+	for _, t := range v.TasksByService(s.ID) {
+		task := deploy.Task{Task: v.task(t), UpToDate: v.upToDate(s, t), Since: t.AppliedAt, Crashes: int(t.Crashes)}
+		task.Served = t.Served
+		task.Ran, task.Only500 = !t.RunningAt.IsZero(), t.AnswersOnly500()
+		if t.Status.State == swarm.TaskStateRunning {
+			task.Since = t.RunningAt
+		}
+		if n := v.Node(t.NodeID); t.NodeID != "" {
+			task.NodeDown = isDown(n)
+			if n != nil {
+				task.Node = n.Name()
+			}
+		}
+		out.Tasks = append(out.Tasks, task)
+	}
+	return out
+}

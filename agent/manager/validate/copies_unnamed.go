@@ -1,0 +1,44 @@
+package validate
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/state"
+	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/feature"
+)
+
+// HasVolumesToCopy reports whether a service has volumes that can be replicated.
+func HasVolumesToCopy(spec *swarm.ServiceSpec) bool {
+	return len(state.LocalVolumes(spec.TaskTemplate.ContainerSpec)) > 0 || hasDataInUnnamed(spec)
+}
+
+// hasDataInUnnamed reports whether a service without a named volume probably has its data in unnamed volumes that it
+// keeps. That is not so if it writes to storage which is never copied, unless that is beside a database's own files.
+func hasDataInUnnamed(spec *swarm.ServiceSpec) bool {
+	c := spec.TaskTemplate.ContainerSpec
+	if c == nil || !state.KeepsUnnamed(spec.Labels) {
+		return false
+	}
+
+	mayHaveTheData := func(d state.Data) bool {
+		return !d.ReadOnly && (!database.IsServer(c.Image) || database.KeepsFilesAt(c.Image, d.Target))
+	}
+	return !slices.ContainsFunc(state.DataOf(spec, nil), mayHaveTheData)
+}
+
+// checkUnnamedCopies refuses copies for a service that has only unnamed volumes, while the swarm cannot make them.
+func checkUnnamedCopies(v state.View, s *state.Service) error {
+	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
+	if !policy.Active() || len(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)) > 0 {
+		return nil
+	}
+
+	if err := feature.UnnamedCopies.Check(v.Level()); err != nil {
+		return apierr.Invalid("%w", err)
+	}
+	return nil
+}

@@ -1,0 +1,18 @@
+// Package validate fills in the defaults of specs, and checks them with the rules and texts of Swarm's control API. It
+// also rejects settings that could never work, or would silently have no effect. A request for a feature that meshswarm
+// lacks gets the status 501 with the feature's name, never a false success.
+//
+//	defaults            defaults.go. Clients fill in a few themselves (cmd/internal/service/options.go, cmd/compose)
+//	services            service.go; container.go, kernel.go, mode.go, placement.go and update.go check its parts
+//	meshswarm.* labels  labels.go; sites.go, copies.go, schedule.go (also hooks), secret_env.go
+//	secrets, configs    content.go: names, sizes and references; the limits are in state/content.go
+//	the swarm's level   features.go
+//	networks, volumes   network.go; volume.go: cluster volumes
+//
+// Features for which Docker's spec has no field, such as sites, schedules, hooks and replication, are service labels
+// that begin with "meshswarm.", so that the docker command can set them. Unknown labels with that prefix are refused. A
+// new label needs a row in docs/reference/labels.md, which TestLabelsAreDocumented checks, and one in state/feature.
+//
+// The functions change no state. Most need only the spec, so that the command line can call them before it sends one.
+// Package control checks conflicts between objects, such as names and ports.
+package validate

@@ -1,0 +1,31 @@
+package validate
+
+import (
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/state"
+	egresslist "github.com/meshswarm/meshswarm/state/egress"
+)
+
+// Egress refuses an egress list that would have no effect.
+func Egress(s *swarm.ServiceSpec) error {
+	if c := s.TaskTemplate.ContainerSpec; c != nil && c.Labels[egresslist.Label] != "" {
+		return apierr.Invalid("label %s has no effect on a container: write x-egress, or label the service",
+			egresslist.Label)
+	}
+	if own := UnfilteredNetwork(s); own != "" && s.Labels[egresslist.Label] != "" {
+		return apierr.Invalid("an egress list cannot be enforced in the network %q of each node: attach the service "+
+			"to a network of the swarm, or remove the list", own)
+	}
+	return nil
+}
+
+// UnfilteredNetwork returns the service's network if its packets do not pass through the data plane, or "".
+func UnfilteredNetwork(s *swarm.ServiceSpec) string {
+	if own := state.OwnNetworkOf(&s.TaskTemplate); own != network.NetworkNone {
+		return own
+	}
+	return ""
+}

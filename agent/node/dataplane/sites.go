@@ -1,0 +1,66 @@
+package dataplane
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+
+	web "github.com/meshswarm/meshswarm/agent/site"
+	"github.com/meshswarm/meshswarm/netstack"
+	"github.com/meshswarm/meshswarm/netstack/sandbox"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// addSites adds the web ports to the tables, if there are sites, and the places where this node's tasks serve them.
+func (v view) addSites(t *netstack.Tables, server *web.Server) {
+	var open []uint16
+	t.SiteHosts, t.SitePorts = map[string]bool{}, map[uint16]func(net.Conn){}
+	for _, s := range v.Services {
+		if s.Web == nil {
+			continue
+		}
+		for _, site := range s.Web.Sites {
+			t.SiteHosts[site.Host] = true
+		}
+		for _, port := range s.Web.Settings.Ports(s.Web.Sites) {
+			if slices.Contains(open, port) {
+				continue
+			}
+			serve, usual := server.AcceptHTTP, uint16(80)
+			if port == s.Web.Settings.HTTPSPort {
+				serve, usual = server.AcceptHTTPS, 443
+			}
+			t.SitePorts[port] = serve
+			if t.SitePorts[usual] == nil { // for URLs that are meant for a router in front
+				t.SitePorts[usual] = serve
+			}
+			open = append(open, port)
+			t.Ports = append(t.Ports, netstack.Port{Protocol: "tcp", Port: port, Serve: serve})
+		}
+	}
+	for id := range v.Tasks {
+		// Draining tasks and those of a removed service still answer their requests.
+		e := v.Endpoints[id]
+		if !e.WebAddr.IsValid() || e.State == state.EndpointUp {
+			continue
+		}
+		for _, port := range e.FormerPorts.Sites(v.Tasks[id].ServiceLabels) {
+			t.Sites = append(t.Sites, netip.AddrPortFrom(e.WebAddr, port))
+		}
+	}
+}
+
+// Listeners returns the TCP addresses on which a task listens. It implements task.Config.Listeners.
+func (p *Plane) Listeners(ctx context.Context, task string) ([]netip.AddrPort, error) {
+	return sandbox.Listeners(ctx, p.sandboxDir(task))
+}
+
+// Probe sends a task a test request for a site, at the address that the proxies will use. It returns "" if the task
+// passes. It implements task.Config.Probe.
+func (p *Plane) Probe(ctx context.Context, t state.AssignedTask, site state.Site) (failure string) {
+	if len(t.Task.Networks) == 0 || len(t.Task.Networks[0].Addresses) == 0 {
+		return "it has no address"
+	}
+	return web.Probe(ctx, p.Stack.DialOwnTask, t.Task.Networks[0].Addresses[0].Addr(), site)
+}

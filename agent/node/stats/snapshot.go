@@ -1,0 +1,231 @@
+package stats
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+const (
+	// maxPairs bounds the pairs of the swarm.
+	maxPairs = 20_000
+	// quietAfter is for how long a pair without traffic is still shown.
+	quietAfter = 10 * time.Minute
+	// allPaths is the number of nodes up to which direct paths are listed, too.
+	allPaths = 100
+)
+
+// A snapshot is the result of a round. It is immutable.
+type snapshot struct {
+	time     time.Time
+	interval time.Duration
+	view     state.View
+	leader   bool // the manager knows one
+	// reports has the nodes that report.
+	reports  map[string]*node
+	nodes    map[string]ownapi.NodeStats // without Ways
+	services map[string]ownapi.ServiceStats
+	restarts map[string]uint64 // by service or node ID, since the Collector began
+	pairs    map[pair]*traffic
+	sites    map[string]*site // by route
+	// metrics returns the text for Prometheus, compressed with gzip.
+	metrics func() []byte
+}
+
+// traffic is that of a pair, over all nodes.
+type traffic struct {
+	total  Counts // since the Collector has known the pair
+	rates  rates
+	rtt    float64
+	active time.Time
+}
+
+// next returns the snapshot after s. reports must not be changed afterwards.
+func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, ended restartCounts) *snapshot {
+	n := &snapshot{
+		time: now, view: v, reports: reports, restarts: ended.total,
+		nodes: map[string]ownapi.NodeStats{}, services: map[string]ownapi.ServiceStats{},
+	}
+	n.metrics = sync.OnceValue(n.renderMetrics)
+	n.addPairs(s)
+	n.addSites(s)
+	usage, clients := map[string]ownapi.Usage{}, map[string]rates{}
+	for _, stored := range v.Nodes() {
+		stats := ownapi.NodeStats{ID: stored.ID}
+		if r := reports[stored.ID]; r != nil {
+			stats = r.stats(stored.ID, s.nodes[stored.ID].Tasks.RTT)
+			for _, t := range r.tasks {
+				sum := usage[t.ServiceID]
+				addUsage(&sum, t.usage)
+				sum.Retransmissions += t.usage.Retransmissions
+				usage[t.ServiceID] = sum
+			}
+		}
+		n.nodes[stored.ID] = stats
+	}
+	for key, t := range n.pairs {
+		sum := clients[key.to]
+		sum.add(t.rates)
+		clients[key.to] = sum
+	}
+	for _, stored := range v.Services() {
+		if id := stored.ID; !stored.PendingDelete {
+			u, tcp := usage[id], clients[id].tcp(s.services[id].RTT)
+			u.Connections, u.Refusals, u.RTT = tcp.Connections, tcp.Refusals, tcp.RTT
+			n.services[id] = ownapi.ServiceStats{ID: id, Usage: u, Restarts: ended.lastHour[id]}
+		}
+	}
+	return n
+}
+
+// addPairs adds up the nodes' shares. A pair ends with one of its services, or when it is quiet and in no report.
+func (s *snapshot) addPairs(last *snapshot) {
+	s.pairs = make(map[pair]*traffic, len(last.pairs))
+	for key, t := range last.pairs {
+		if _, ok := knownPair(s.view, key); ok {
+			s.pairs[key] = &traffic{total: t.total, rtt: t.rtt, active: t.active}
+		}
+	}
+	reported := make(map[pair]bool, len(s.pairs))
+	for id, n := range s.reports {
+		fresh := last.reports[id] != n
+		for key, share := range n.pairs {
+			if !share.involved {
+				continue
+			}
+			t := s.pairs[key]
+			if t == nil && fresh && len(s.pairs) < maxPairs {
+				t = &traffic{active: s.time}
+				s.pairs[key] = t
+			}
+			if t == nil {
+				continue
+			}
+			reported[key] = true
+			t.rates.add(share.rates)
+			if fresh && share.grown != (Counts{}) {
+				t.total, t.active = t.total.plus(share.grown), s.time
+			}
+		}
+	}
+	for key, t := range s.pairs {
+		t.rtt = t.rates.tcp(t.rtt).RTT
+		if !reported[key] && s.time.Sub(t.active) > quietAfter {
+			delete(s.pairs, key)
+		}
+	}
+}
+
+// clockTolerance is by how many seconds a node's clock may differ from the manager's. A round takes less.
+const clockTolerance = 120
+
+func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
+	r := &n.report
+	stats := ownapi.NodeStats{
+		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
+		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError, NoBoot: r.NoBoot,
+		TrafficBudget: r.TrafficBudget, Shortages: r.Shortages, Pace: r.Pace, MachinePorts: r.MachinePorts,
+	}
+	if r.LogsNotKept == ownapi.LogsDiskFull || r.LogsNotKept == ownapi.LogsWriteFailed {
+		stats.LogsNotKept = r.LogsNotKept
+	}
+	if r.ShutdownRisk == ownapi.ShutdownUnordered || r.ShutdownRisk == ownapi.ShutdownHasty {
+		stats.ShutdownRisk = r.ShutdownRisk
+	}
+	if addr, err := netip.ParseAddr(r.RefusedBalancer); err == nil {
+		stats.RefusedBalancer = addr.WithZone("").String()
+	}
+	if ahead := float64(r.Time) - float64(n.at.Unix()); math.Abs(ahead) >= clockTolerance {
+		stats.ClockAhead = ahead
+	}
+	var sum rates
+	for _, t := range n.tasks {
+		addUsage(&stats.Tasks, t.usage)
+		sum.add(t.rates)
+	}
+	stats.Tasks.TCPStats = sum.tcp(lastRTT)
+	return stats
+}
+
+// node returns a node's statistics, with its paths: whether it reaches each other node directly, by relay or not at
+// all.
+func (s *snapshot) node(id string) ownapi.NodeStats {
+	stats := s.nodes[id]
+	stats.ID, stats.Ways = id, map[string]string{}
+	n := s.reports[id]
+	if n == nil {
+		return stats
+	}
+	if len(s.nodes) <= allPaths {
+		for other := range s.nodes {
+			stats.Ways[other] = ownapi.DirectPath
+		}
+	}
+	for _, other := range n.report.Relayed {
+		stats.Ways[other] = ownapi.RelayedPath
+	}
+	for _, other := range n.report.Unreached {
+		stats.Ways[other] = ownapi.NoPath
+	}
+	delete(stats.Ways, id)
+	return stats
+}
+
+func (s *snapshot) stats() ownapi.Stats {
+	out := ownapi.Stats{
+		Time: s.time, Interval: s.interval.Seconds(),
+		Nodes: []ownapi.NodeStats{}, Services: []ownapi.ServiceStats{}, Traffic: []ownapi.Traffic{},
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
+		out.Nodes = append(out.Nodes, s.node(id))
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.services)) {
+		out.Services = append(out.Services, s.services[id])
+	}
+	out.Sites, out.ClosedWebPorts = s.siteStats()
+	for _, key := range s.sortedPairs() {
+		if t := s.pairs[key]; s.time.Sub(t.active) <= quietAfter {
+			out.Traffic = append(out.Traffic, ownapi.Traffic{
+				From: key.from, To: key.to, Sent: t.rates.sent, Received: t.rates.received,
+				TCPStats: t.rates.tcp(t.rtt),
+			})
+		}
+	}
+	return out
+}
+
+func (s *snapshot) sortedPairs() []pair {
+	return slices.SortedFunc(maps.Keys(s.pairs), func(a, b pair) int {
+		return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to))
+	})
+}
+
+// tasks returns the reported tasks that keep accepts, by their services and slots.
+func (s *snapshot) tasks(keep func(*task) bool) (list []*task) {
+	for _, n := range s.reports {
+		for _, t := range n.tasks {
+			if keep(t) {
+				list = append(list, t)
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b *task) int {
+		return cmp.Or(cmp.Compare(a.ServiceID, b.ServiceID), cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.ID, b.ID))
+	})
+	return list
+}
+
+func taskStats(tasks []*task) []ownapi.TaskStats {
+	out := make([]ownapi.TaskStats, 0, len(tasks))
+	for _, t := range tasks {
+		out = append(out, ownapi.TaskStats{ID: t.ID, NodeID: t.NodeID, Slot: t.Slot, Usage: t.usage})
+	}
+	return out
+}

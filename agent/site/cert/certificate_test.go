@@ -1,0 +1,36 @@
+package cert
+
+import (
+	"encoding/pem"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// TestCheckOwn: files are taken as editors save them, and an error names the secret to correct.
+func TestCheckOwn(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t)
+	a, _ := authorityAt(nil, "other", time.Now())
+	chain, key, _ := sign(a, "shop.test", time.Now())
+	_, otherKey, _ := sign(a, "shop.test", time.Now())
+	saved := func(b []byte) []byte { return []byte("\ufeff" + strings.ReplaceAll(string(b), "\n", "\r\n")) }
+	s.secret("joined", saved(chain), saved(key))
+	s.secret("chain", chain)
+	s.secret("other", otherKey)
+	s.secret("locked", pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")}))
+	for site, want := range map[state.Site]string{
+		{Cert: "joined"}:               "<nil>",
+		{Cert: "chain"}:                "secret chain has no key",
+		{Cert: "chain", Key: "other"}:  "secrets chain and other: private key does not match",
+		{Cert: "chain", Key: "locked"}: "secret locked: the key has a passphrase",
+	} {
+		site.Host = "shop.test"
+		if err := CheckOwn(s.store.View(), site, time.Now()); !strings.HasPrefix(fmt.Sprint(err), want) {
+			t.Errorf("%+v: got %v, want %q", site, err, want)
+		}
+	}
+}

@@ -1,3 +1,0 @@
-// Package tasktest is for tests of tasks. Engine is a container runtime in memory with its task.Executor, and Suite is
-// the conformance suite for executors.
-package tasktest

@@ -1,0 +1,156 @@
+package disk
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/agent/volume/copier"
+)
+
+// passMagic is the start of an encoded pass (agent/snapshot). An import accepts that format besides tar archives.
+const passMagic = "MSVS" + string(rune(snapshot.Version))
+
+// validName matches the names that all engines allow for volumes.
+var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
+
+// ServeArchive answers ownapi.PathNodeExport and PathNodeImport. Its errors have the classes of errdefs.
+func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.Request) (err error) {
+	query := r.URL.Query()
+	name := query.Get("volume")
+	if !validName.MatchString(name) || len(name) > 255 || anonymous(name) {
+		return apierr.Invalid("%q is not the name of a volume: that has two or more letters, digits and _.-, and "+
+			"begins with a letter or digit", name)
+	}
+	if r.Method == http.MethodPut {
+		v := Volume{Name: name}
+		if json.Unmarshal([]byte(cmp.Or(query.Get("labels"), "{}")), &v.Labels) != nil {
+			return apierr.Invalid("labels must be a JSON object of strings")
+		}
+		into := d
+		if path := query.Get("path"); query.Has("path") {
+			if _, err := d.resolveData(ctx, path); err != nil {
+				return apierr.Invalid("%w", err)
+			}
+			into = d.WithPaths(map[string]string{name: filepath.Clean(path)})
+			v.Labels = map[string]string{snapshot.LabelFile: query.Get("file")}
+		}
+		err = into.importTar(ctx, w, v, r.Body)
+	} else {
+		budget := ownapi.DefaultExportPause
+		if query.Has("pause") {
+			if budget, err = time.ParseDuration(query.Get("pause")); err != nil || budget < 0 {
+				return apierr.Invalid("pause: %q is not a duration such as 2s, or 0", query.Get("pause"))
+			}
+		}
+		err = d.exportTar(ctx, w, name, budget)
+	}
+	switch {
+	case errors.Is(err, ErrNoVolume):
+		return apierr.NotFound("%w", err)
+	case errors.Is(err, ErrExists):
+		return apierr.Conflict("%w", err)
+	case errors.Is(err, snapshot.ErrDamaged):
+		return apierr.Invalid("%w", err)
+	}
+	return err
+}
+
+func (d *Disk) importTar(ctx context.Context, w http.ResponseWriter, v Volume, archive io.Reader) error {
+	tag := "import " + rand.Text()
+	in, err := d.Create(ctx, tag, []Volume{v})
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	r := bufio.NewReader(archive)
+	if head, _ := r.Peek(len(passMagic)); string(head) == passMagic {
+		err = snapshot.Decode(r, in)
+	} else {
+		err = snapshot.ReadTar(r, v.Name, in)
+	}
+	if err = cmp.Or(err, in.checkWhole()); err != nil {
+		return err
+	}
+	in.process.close()
+	in.process = nil
+	// Commit without sealing: after a crash, nothing would commit or discard a sealed import.
+	if err := d.commit(ctx, &in.mark); err != nil {
+		return err
+	}
+	in.mark.Token = ""
+	return httputils.WriteJSON(w, http.StatusCreated, ownapi.Imported{Warning: in.Note()})
+}
+
+// exportTar answers with a tar archive. An error after the first byte is reported in the HTTP trailer.
+func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string, budget time.Duration) error {
+	names := []string{name}
+	if _, err := d.inspect(ctx, name); err != nil {
+		return err
+	}
+	writers, err := d.writers(ctx, names)
+	if err != nil {
+		return err
+	}
+	dir, done, err := d.work()
+	if err != nil {
+		return err
+	}
+	defer done(removeDir)
+	pass := func(tar snapshot.Sink) error { return d.Scan(ctx, names, tar) }
+	if len(writers) > 0 {
+		repo := snapshot.OpenDir(dir, "export")
+		if h, err := d.snapshot(ctx, repo, name, budget); err == nil {
+			w.Header().Set(ownapi.SizeHeader, strconv.FormatInt(h.Size, 10))
+			pass = func(tar snapshot.Sink) error { return snapshot.Restore(ctx, repo, h.ID, nil, tar) }
+		} else {
+			w.Header().Set(ownapi.WarningHeader, strconv.QuoteToASCII(err.Error()))
+			pass = func(tar snapshot.Sink) error { return d.scanOnce(ctx, names, copier.Request{}, tar) }
+		}
+	}
+	w.Header().Set("Content-Type", "application/x-tar")
+	w.Header().Set("Trailer", ownapi.ResultTrailer)
+	tar := snapshot.NewTarWriter(w, dir)
+	defer tar.Close()
+	result := ownapi.ResultOK
+	if err := pass(tar); err != nil {
+		result = strconv.QuoteToASCII(fmt.Sprintf("%.500s", err))
+	}
+	_ = http.NewResponseController(w).Flush() // so that it is a trailer also if nothing has been written
+	w.Header().Set(ownapi.ResultTrailer, result)
+	return nil
+}
+
+// snapshot captures a volume into a repository.
+func (d *Disk) snapshot(
+	ctx context.Context, repo *snapshot.Repository, name string, budget time.Duration,
+) (h snapshot.Header, err error) {
+	if budget == 0 {
+		return h, errors.New("its writers were not to be paused")
+	}
+	w, err := repo.NewWriter(ctx, "")
+	if err != nil {
+		return h, err
+	}
+	defer w.Close()
+	c, err := d.Capture(ctx, CaptureOptions{Volumes: []string{name}, Budget: budget}, w)
+	if err != nil {
+		return h, err
+	}
+	return w.Commit(snapshot.Header{Epoch: 1, Time: c.Time, Volumes: []snapshot.Volume{{Name: name}}})
+}

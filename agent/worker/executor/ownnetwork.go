@@ -1,0 +1,70 @@
+package executor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/system"
+	"github.com/docker/go-connections/nat"
+
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
+)
+
+// A service may use one of the engine's own networks (state.OwnNetworkOf). Its task still has a sandbox, for secrets
+// and configs. But the task's container runs outside of it, and the engine provides network, names and published ports.
+
+// checkOwnNetwork rejects ports that clients cannot reach: the host network of a rootless engine is not the machine's.
+func checkOwnNetwork(own string, e *swarm.EndpointSpec, info system.Info) error {
+	publishes := e != nil && len(e.Ports) > 0
+	if publishes && own == network.NetworkHost && hasSecurityOption(info, "rootless") {
+		return reason.Errorf("this node's engine is rootless: its host network is a namespace of its own, where "+
+			"nobody reaches port %d; publish it from a network of the swarm", e.Ports[0].TargetPort)
+	}
+	return nil
+}
+
+// joinOwnNetwork configures a container for one of the engine's own networks.
+func (c *controller) joinOwnNetwork(
+	own string, spec *swarm.ContainerSpec, cfg *container.Config, host *container.HostConfig,
+) {
+	host.NetworkMode = container.NetworkMode(own)
+	cfg.Hostname = spec.Hostname
+	host.Sysctls = spec.Sysctls
+	if own != network.NetworkHost {
+		cfg.Hostname = cmp.Or(spec.Hostname, c.task.Task.Hostname)
+		host.Sysctls = lowPorts()
+		maps.Copy(host.Sysctls, spec.Sysctls)
+	}
+	for _, line := range spec.Hosts {
+		fields := strings.Fields(line)
+		for _, name := range fields[min(1, len(fields)):] {
+			host.ExtraHosts = append(host.ExtraHosts, name+":"+fields[0])
+		}
+	}
+	if d := spec.DNSConfig; d != nil {
+		host.DNS = d.Nameservers
+		host.DNSSearch = d.Search
+		host.DNSOptions = d.Options
+	}
+	if e := c.task.EndpointSpec; e != nil && own == network.NetworkBridge {
+		cfg.ExposedPorts, host.PortBindings = nat.PortSet{}, nat.PortMap{}
+		at := ""
+		if a := c.publishAddr; a.IsValid() && !a.IsUnspecified() {
+			at = a.String()
+		}
+		for _, p := range e.Ports {
+			inside := nat.Port(fmt.Sprintf("%d/%s", p.TargetPort, p.Protocol))
+			cfg.ExposedPorts[inside] = struct{}{}
+			for _, ip := range state.PublishedIPs(c.task.ServiceLabels, p, at) {
+				binding := nat.PortBinding{HostIP: ip, HostPort: fmt.Sprint(p.PublishedPort)}
+				host.PortBindings[inside] = append(host.PortBindings[inside], binding)
+			}
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package executor_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/internal/testing/polltest"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+func TestSiteStopsFirstOnce(t *testing.T) {
+	t.Parallel()
+	site := func(t *testing.T) *stage {
+		labels := keepsAll()
+		labels[state.LabelWeb] = "shop.test:80"
+		return newStage(t, labels)
+	}
+	t.Run("saves when it stops", func(t *testing.T) {
+		s := site(t)
+		old := s.start(s.image("1", "/data"), "dump", "/data/db", "retained")
+		old.expectStartFirst(false)
+		next := s.prepare(s.image("2", "/data"), "run")
+		old.stop()
+		s.must(next.Start(t.Context()))
+		next.do("expect", "/data/db", "retained")
+	})
+	t.Run("ignores the stop signal", func(t *testing.T) {
+		s := site(t)
+		old := s.start(func(at *state.AssignedTask) {
+			s.image("1", "/data")(at)
+			at.Spec.ContainerSpec.StopGracePeriod = new(time.Second)
+		}, "stubborn", "/ready")
+		polltest.Eventually(t, time.Minute, "the task ignores signals", func() error {
+			return s.e.Exec(t.Context(), old.id, []string{"/program", "print", "/ready"})
+		})
+		old.expectStartFirst(false)
+		next := s.prepare(s.image("2", "/data"), "run")
+		old.stop()
+		s.must(errors.Join(next.Start(t.Context()), old.Remove(t.Context())))
+		next.expectStartFirst(true)
+		s.prepare(s.image("1", "/data"), "run").expectStartFirst(true)
+	})
+	for name, target := range map[string]string{"shields files": "/www", "shields nothing": "/data"} {
+		t.Run(name, func(t *testing.T) {
+			s := site(t)
+			s.start(s.shielded("/srv"+target), "run").expectStartFirst(true)
+		})
+	}
+}
+
+// The reader stands for the container that follows a database's WAL, which outlives the database's tasks.
+func TestReaderHoldsNoTaskBack(t *testing.T) {
+	s := newStage(t, keepsAll())
+
+	old := s.start(s.image("1", "/data"), "run")
+	old.do("write", "/data/db", "row")
+	kept, err := s.e.UnnamedVolumes(t.Context(), old.id)
+	s.must(err)
+	old.stop()
+
+	s.start(func(at *state.AssignedTask) {
+		s.image("1", "/data")(at)
+		at.Task.Hook = true
+		at.Spec.ContainerSpec.Mounts = []mount.Mount{
+			{Type: mount.TypeVolume, Source: kept[0], Target: "/data", ReadOnly: true},
+		}
+	}, "run")
+
+	s.start(s.image("1", "/data"), "run").do("expect", "/data/db", "row")
+}
+
+// shielded mounts the project at /srv, and an unnamed volume below it.
+func (s *stage) shielded(target string) func(*state.AssignedTask) {
+	return func(at *state.AssignedTask) {
+		s.image("1", target)(at)
+		s.seeded("code=1", "")(at)
+		c := at.Spec.ContainerSpec
+		c.Mounts[0].Target, c.Secrets[0].File.Name = "/srv", "/srv"
+		c.Mounts[1] = mount.Mount{Type: mount.TypeVolume, Target: target}
+	}
+}
+
+// A move removes the containers of ended tasks together with their volume.
+func TestRemovedVolumeLeavesNoShields(t *testing.T) {
+	s := newStage(t, keepsAll())
+	old := s.start(s.shielded("/srv/www"), "run")
+	shields, err := s.e.UnnamedVolumes(t.Context(), old.id)
+	if err != nil || len(shields) != 1 || state.IsKept(shields[0]) {
+		t.Fatalf("its unnamed volumes: %v (%v)", shields, err)
+	}
+	old.stop()
+	s.must(s.e.RemoveVolume(t.Context(), s.service, true))
+	if _, err := s.n.api.VolumeInspect(t.Context(), shields[0]); !errdefs.IsNotFound(err) {
+		t.Errorf("the volume with the image's files: %v", err)
+	}
+}
+
+func TestEmptyUnnamedVolumeEnds(t *testing.T) {
+	t.Parallel()
+	for _, writes := range []bool{false, true} {
+		for _, prunes := range []bool{false, true} {
+			t.Run(fmt.Sprintf("writes=%v,prunes=%v", writes, prunes), func(t *testing.T) {
+				s := newStage(t, keepsAll())
+				last := s.start(s.image("1", "/data"), "run")
+				if writes {
+					last.do("write", "/data/upload", "picture")
+				}
+				last.stop()
+				if prunes { // as 0.5 has left it
+					id, err := s.e.Container(t.Context(), last.id)
+					s.must(errors.Join(err, s.n.api.ContainerRemove(t.Context(), id, container.RemoveOptions{})))
+				}
+				s.must(last.Remove(t.Context()))
+				if prunes {
+					_, _, err := s.e.PruneVolumes(t.Context(), false, nil, func(v *volume.Volume) bool {
+						return v.Labels[state.LabelService] == s.service
+					})
+					s.must(err)
+				}
+				if left := s.engineVolumes(t.Context()); (len(left) == 1) != writes {
+					t.Errorf("left: %v", left)
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,20 @@
+// Package seed manages volumes that start with files. Those files, the seed, come from an image or from the checkout
+// of a Compose project.
+//
+// A node records what it has put into such a volume, so it can tell whether a task has changed it. An unchanged volume
+// holds no data. Each seed then gets its own engine volume, a version of the volume, and old and new tasks can run side
+// by side. Once a task has changed a version, all later tasks get that one, and a new seed is merged into it. A version
+// that a task changes after its successor has started with another one is kept as a fork.
+//
+// This package calls no engine; agent/worker/executor does that, and locks a volume while it works on its versions.
+//
+//	files.go     the list of a seed's files, which package checkout defines
+//	changes.go   what tasks have changed
+//	update.go    merging a seed into a volume; write.go: replacing one entry atomically
+//	contents.go  what a merge has to know of a volume
+//	stamp.go     how a seed's files are recognized in a volume that comes without a record
+//	helper.go    the process that does so, with the rights of the containers' root
+//	versions.go    which version a task gets, and what becomes of the others
+//	store.go     the node's records
+//	marker.go    single files, on engines that cannot mount a part of a volume
+package seed

@@ -1,9 +1,0 @@
-package copies
-
-import (
-	"testing"
-
-	"github.com/meshswarm/meshswarm/integration/internal/lab"
-)
-
-func TestMain(m *testing.M) { lab.Main(m) }

@@ -1,0 +1,124 @@
+package swarmtest
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/backup"
+	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+const passphrase = "correct horse battery"
+
+// backupKey returns the key of all swarms' backups, which takes long to derive.
+var backupKey = sync.OnceValues(func() ([]byte, error) {
+	key, err := backup.NewKey([]byte(passphrase))
+	if err != nil {
+		return nil, err
+	}
+	return key.Request()
+})
+
+func (w *world) storeDir() string { return filepath.Join(w.dir, "off-site") }
+
+// StoreFile returns the content of the file that describes the off-site store.
+func (s *Swarm) StoreFile() []byte {
+	s.Must(os.MkdirAll(s.storeDir(), 0o700))
+	return storeFile(s.storeDir())
+}
+
+func storeFile(dir string) []byte {
+	return []byte("key=" + strings.Repeat("A", 43) + "=\ndirectory=" + dir)
+}
+
+// startImageCodecs is startCodecs for the lists of images. The second backup reads the list of the first.
+func startImageCodecs(ctx context.Context, dir string) error {
+	store, err := snapshot.ParseOffSite(storeFile(dir))
+	if err != nil {
+		return err
+	}
+
+	put := func() error { return store.PutBackupWithImages(ctx, "swarm", time.Now(), []byte("state"), nil) }
+	return errors.Join(put(), put())
+}
+
+// KeepBackups is `meshswarm backup --outside`. It returns after the first backup of the state.
+func (s *Swarm) KeepBackups() {
+	s.Helper()
+	s.Notef("the user turns off-site backups on")
+	key, err := backupKey()
+	s.Must(err)
+
+	setting := ownapi.BackupSetting{Store: string(s.StoreFile()), Key: key}
+	outcome, err := s.Leader().API().KeepBackups(s.Context(), setting)
+	s.Must(err)
+	if outcome.Err != "" {
+		s.Must(errors.New(outcome.Err))
+	}
+}
+
+// Rehearse is `meshswarm backup --verify` on a manager.
+func (n *Node) Rehearse() ownapi.Rehearsal {
+	s := n.swarm
+	s.Helper()
+	report, err := n.API().VerifyBackups(s.Context(), func(string) {})
+	s.Must(err)
+
+	if failed := report.FirstFailed(); failed != nil {
+		n.note("the rehearsal fails for %s: %s", failed.Title(), failed.Failures)
+	} else {
+		n.note("the rehearsal has passed, and omits %q", report.Omitted)
+	}
+	return report
+}
+
+// StoredObjects returns the digests of the objects in the off-site store, by name. No node may be writing there.
+func (s *Swarm) StoredObjects() map[string][sha256.Size]byte {
+	s.Helper()
+	objects := map[string][sha256.Size]byte{}
+	store := os.DirFS(s.storeDir())
+
+	s.Must(fs.WalkDir(store, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := fs.ReadFile(store, name)
+		objects[name] = sha256.Sum256(content)
+		return err
+	}))
+	return objects
+}
+
+// newKeeper constructs what makes the swarm's backups while this node leads.
+func (a *agent) newKeeper(cluster backups.Cluster) *backups.Keeper {
+	writer := backups.Writer{NodeID: a.node.ID, Version: a.settings.Version, Logger: a.log}
+	return &backups.Keeper{Cluster: cluster, Write: writer.Write, Images: publishedImages{}, Logger: a.log}
+}
+
+// publishedImages implements backups.Images for a swarm whose images are all in registries.
+type publishedImages struct{}
+
+func (publishedImages) ToBackUp(context.Context, state.View) map[string]string { return nil }
+
+func (publishedImages) Open(context.Context, string, string) (*snapshot.ImageReader, error) {
+	return nil, errNeedsLab
+}
+
+// startTrial implements backups.Verifier.Start, for databases that start on any files.
+func startTrial(_ context.Context, _ string, _ rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome {
+	if err := fill(&incoming{}); err != nil {
+		return rehearsal.Outcome{Failure: err.Error()}
+	}
+	return rehearsal.Outcome{}
+}

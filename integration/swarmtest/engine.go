@@ -1,0 +1,242 @@
+package swarmtest
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	task "github.com/meshswarm/meshswarm/agent/worker"
+	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// Container is a container that a node has started.
+type Container struct {
+	Node    *Node
+	Task    state.AssignedTask
+	Started time.Time
+	Mounts  []Mount
+
+	rebooted bool
+}
+
+// Running reports whether the container is still running.
+func (c Container) Running() bool { return c.Node.engine.containers.Running(c.Task.Task.ID) }
+
+// engine adds faults, volumes and reboots to a tasktest.Engine, and has every image. A container runs until it is
+// stopped, unless its arguments are "exit CODE", or "sleep DURATION" for one that then succeeds.
+type engine struct {
+	task.Executor
+	node       *Node
+	containers *tasktest.Engine
+
+	mu      sync.Mutex
+	started []*Container
+	created map[string]Container // those that exist, by the IDs of their tasks
+}
+
+func newEngine(n *Node) *engine {
+	containers := tasktest.NewEngine()
+	return &engine{Executor: containers.Executor(), node: n, containers: containers, created: map[string]Container{}}
+}
+
+// call takes as long as the engine needs to answer.
+func (e *engine) call(ctx context.Context) error {
+	err := e.node.Engine.pass(ctx)
+	if errors.Is(err, errCut) {
+		return task.Temporary(errors.New("cannot connect to the engine"))
+	}
+	return err
+}
+
+func (e *engine) all() (all []Container) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range e.started {
+		all = append(all, *c)
+	}
+	return all
+}
+
+// existing returns the containers that have not been removed.
+func (e *engine) existing() []Container {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Collect(maps.Values(e.created))
+}
+
+// running returns the running containers, by the IDs of their tasks.
+func (e *engine) running() map[string]Container {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	running := maps.Clone(e.created)
+	maps.DeleteFunc(running, func(_ string, c Container) bool { return !c.Running() })
+	return running
+}
+
+// Remove implements task.Executor. An unnamed volume without files ends with its last container.
+func (e *engine) Remove(ctx context.Context, taskID string) error {
+	if err := e.Executor.Remove(ctx, taskID); err != nil {
+		return err
+	}
+
+	e.mu.Lock()
+	removed := e.created[taskID]
+	delete(e.created, taskID)
+	e.mu.Unlock()
+
+	for _, m := range removed.Mounts {
+		if state.IsKept(m.Source) && len(e.users(m.Source)) == 0 {
+			e.node.disk.removeIfEmpty(m.Source)
+		}
+	}
+	return nil
+}
+
+func (e *engine) powerOff() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range e.started {
+		if c.Running() {
+			c.rebooted = true
+			e.containers.Exit(c.Task.Task.ID, 255)
+		}
+	}
+}
+
+// Describe implements task.Executor.
+func (e *engine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
+	if err := e.call(ctx); err != nil {
+		return swarm.NodeDescription{}, err
+	}
+	d, err := e.Executor.Describe(ctx)
+	d.Hostname = e.node.Name
+	return d, err
+}
+
+// Controller implements task.Executor.
+func (e *engine) Controller(t state.AssignedTask) (task.Controller, error) {
+	spec := t.Spec.ContainerSpec
+	if spec == nil {
+		return nil, errNeedsLab
+	}
+	simple := t
+	simple.Spec.ContainerSpec = &swarm.ContainerSpec{Image: tasktest.Image, Args: spec.Args}
+	if len(spec.Args) == 0 {
+		simple.Spec.ContainerSpec.Args = []string{"serve"}
+	}
+	inner, err := e.Executor.Controller(simple)
+	return &controller{Controller: inner, engine: e, task: t}, err
+}
+
+// controller implements task.Controller.
+type controller struct {
+	task.Controller
+	engine *engine
+	task   state.AssignedTask
+}
+
+func (c *controller) Prepare(ctx context.Context) error {
+	e := c.engine
+	if err := e.call(ctx); err != nil {
+		return err
+	}
+
+	if err := e.node.admit(ctx, c.task); err != nil {
+		return err
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if _, exists := e.created[c.task.Task.ID]; !exists {
+		mounts, err := e.node.prepareMounts(c.task)
+		if err != nil {
+			return err
+		}
+		e.created[c.task.Task.ID] = Container{Node: e.node, Task: c.task, Mounts: mounts}
+	}
+	return c.Controller.Prepare(ctx)
+}
+
+func (c *controller) Start(ctx context.Context) error {
+	e := c.engine
+	if err := e.call(ctx); err != nil {
+		return err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	wasRunning := e.containers.Running(c.task.Task.ID)
+	err := c.Controller.Start(ctx)
+	last := c.lastLocked()
+	startedAgain := !wasRunning && e.containers.Running(c.task.Task.ID)
+	if last != nil && !startedAgain {
+		if last.rebooted {
+			return task.ErrRebooted
+		}
+		return err
+	}
+	mounts := slices.Clone(e.created[c.task.Task.ID].Mounts)
+	for i, m := range mounts {
+		mounts[i].Found = e.node.Read(m.Source)
+	}
+	e.started = append(e.started, &Container{Node: e.node, Task: c.task, Started: time.Now(), Mounts: mounts})
+	e.node.note("starts %s", c.task.Task.Name())
+	if args := c.task.Spec.ContainerSpec.Args; len(args) == 2 && args[0] == "sleep" {
+		return c.exitAfter(args[1])
+	}
+	return err
+}
+
+func (c *controller) exitAfter(duration string) error {
+	d, err := time.ParseDuration(duration)
+	time.AfterFunc(d, func() {
+		if id := c.task.Task.ID; c.engine.containers.Running(id) {
+			c.engine.containers.Exit(id, 0)
+		}
+	})
+	return err
+}
+
+// lastLocked returns the task's last container, or nil.
+func (c *controller) lastLocked() *Container {
+	for _, started := range slices.Backward(c.engine.started) {
+		if started.Task.Task.ID == c.task.Task.ID {
+			return started
+		}
+	}
+	return nil
+}
+
+func (c *controller) Wait(ctx context.Context) error {
+	result := c.Controller.Wait(ctx)
+	if err := c.engine.call(ctx); err != nil {
+		return err
+	}
+	defer c.engine.node.disk.changed() // a node looks into the volumes of a task that has ended
+	c.engine.mu.Lock()
+	defer c.engine.mu.Unlock()
+	if last := c.lastLocked(); last != nil && last.rebooted {
+		return task.ErrRebooted
+	}
+	return result
+}
+
+func (c *controller) Shutdown(ctx context.Context) error {
+	if err := c.engine.call(ctx); err != nil {
+		return err
+	}
+	defer c.engine.node.disk.changed()
+	return c.Controller.Shutdown(ctx)
+}
+
+func (c *controller) Remove(ctx context.Context) error {
+	if err := c.engine.call(ctx); err != nil {
+		return err
+	}
+	return c.engine.Remove(ctx, c.task.Task.ID)
+}

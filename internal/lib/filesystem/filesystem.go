@@ -1,2 +1,0 @@
-// Package filesystem says whether a file system is on the network, and how much of it this account may still use.
-package filesystem
