@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/node/config"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/node/leave"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -59,7 +59,7 @@ func (w *addrWatcher) run(ctx context.Context) error {
 // a NAT's, is not lost.
 func (w *addrWatcher) lost() bool {
 	addr := w.settings.Advertised().Addr()
-	if host.CheckAddr(addr) == nil {
+	if hostnet.CheckAddr(addr) == nil {
 		w.hadAddr.Store(&addr)
 		return false
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	api "github.com/meshswarm/meshswarm/agent/apiserver"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/node/leave"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -70,18 +70,18 @@ func (d *daemon) Assignments() state.Assignments {
 	return state.Assignments{}
 }
 
-// member implements api.Config.Member: it returns the parts of the current membership that the API calls, or false if
-// there is no membership.
-func (d *daemon) member() (api.Member, bool) {
+// member implements apiserver.Config.Member: it returns the parts of the current membership that the API calls, or
+// false if there is no membership.
+func (d *daemon) member() (apiserver.Member, bool) {
 	m := d.membership()
 	if m == nil {
-		return api.Member{}, false
+		return apiserver.Member{}, false
 	}
 	ask := m.askRegistry
 	if m.builtin != nil {
 		ask = nil
 	}
-	return api.Member{
+	return apiserver.Member{
 		Forward:       m.managers,
 		IsOldManager:  m.client.IsOldManager,
 		Authority:     m.authority,
@@ -177,16 +177,16 @@ func (d *daemon) usage() func(pid int) (*container.StatsResponse, error) {
 	if d.cfg.UsesBuiltin() {
 		return nil
 	}
-	return func(pid int) (*container.StatsResponse, error) { return docker.CgroupStats(os.DirFS("/"), pid) }
+	return func(pid int) (*container.StatsResponse, error) { return executor.CgroupStats(os.DirFS("/"), pid) }
 }
 
 // newAPI constructs the server of the socket.
-func (d *daemon) newAPI() (*api.Server, error) {
-	var upgrader api.Upgrader
+func (d *daemon) newAPI() (*apiserver.Server, error) {
+	var upgrader apiserver.Upgrader
 	if d.upgrader != nil {
 		upgrader = d.upgrader
 	}
-	return api.New(api.Config{
+	return apiserver.New(apiserver.Config{
 		Upgrader:     upgrader,
 		Sockets:      d.sockets,
 		Socket:       d.cfg.Socket,
@@ -209,10 +209,10 @@ func (d *daemon) newAPI() (*api.Server, error) {
 	})
 }
 
-// refusals implements api.Member.Refusals.
-func (m *membership) refusals(serviceID string) (all []ownapi.RefusedDestination) {
+// refusals implements apiserver.Member.Refusals.
+func (m *membership) refusals(serviceID string) (all []api.RefusedDestination) {
 	for _, r := range m.plane.Refusals(serviceID) {
-		all = append(all, ownapi.RefusedDestination{
+		all = append(all, api.RefusedDestination{
 			Host: r.Host, Addr: r.Addr, Private: r.Private, Port: r.Port, Protocol: r.Protocol,
 			Count: r.Count, Last: r.Last, Machine: r.Machine, StillOpen: r.StillOpen,
 		})

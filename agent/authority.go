@@ -5,7 +5,7 @@ import (
 	"errors"
 	"log/slog"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
@@ -29,7 +29,7 @@ func (a authority) ChangeCA(ctx context.Context, c *state.Cluster, want control.
 }
 
 // ProbeCA implements control.Authority.
-func (a authority) ProbeCA(ctx context.Context) (probe ownapi.CAProbe) {
+func (a authority) ProbeCA(ctx context.Context) (probe api.CAProbe) {
 	c := a.cluster()
 	if c == nil {
 		return probe
@@ -37,7 +37,7 @@ func (a authority) ProbeCA(ctx context.Context) (probe ownapi.CAProbe) {
 	servers, expires := a.external().Probe(ctx, c.Store().View())
 	probe.Expires = expires
 	for _, s := range servers {
-		probe.Servers = append(probe.Servers, ownapi.ServerProbe(s))
+		probe.Servers = append(probe.Servers, api.ServerProbe(s))
 	}
 	return probe
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
@@ -48,7 +48,7 @@ func newBuiltin(
 	e, err := engine.New(engine.Config{
 		Dir:               dir,
 		Runtime:           ociRuntime,
-		SandboxRepository: docker.SandboxRepository,
+		SandboxRepository: executor.SandboxRepository,
 		Version:           version,
 		Logger:            log,
 		Egress:            dataplane.ServeEgress,
@@ -152,11 +152,11 @@ func withBuiltin(dataDir string, do func(c *client.Client) error) (err error) {
 }
 
 // Engine is a container engine's description of itself.
-type Engine = docker.Engine
+type Engine = executor.Engine
 
 // AskEngine asks an engine for its description.
 func AskEngine(ctx context.Context, c *client.Client) (Engine, error) {
-	return docker.InspectEngine(ctx, c)
+	return executor.InspectEngine(ctx, c)
 }
 
 // IsBuiltin reports whether an engine is the built-in one.

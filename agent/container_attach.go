@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/manager"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -25,11 +25,11 @@ type containerAttacher struct {
 	leader func() manager.Client
 	// await returns when a task of this node has reached a state, or has ended.
 	await    func(ctx context.Context, taskID string, st swarm.TaskState) (swarm.TaskStatus, error)
-	executor *docker.Executor
+	executor *executor.Executor
 }
 
 // Labels implements api.Attacher.
-func (a *containerAttacher) Labels() map[string]string { return docker.Labels(a.swarmID, a.nodeID) }
+func (a *containerAttacher) Labels() map[string]string { return executor.Labels(a.swarmID, a.nodeID) }
 
 // Attachable implements api.Attacher.
 func (a *containerAttacher) Attachable(ctx context.Context) ([]state.AssignedNetwork, error) {
@@ -89,6 +89,6 @@ func newAttachRequest(a state.AttachedContainer) manager.AttachRequest {
 		Name:     a.Name,
 		Networks: a.Networks,
 		Ports:    a.Ports,
-		Spec:     docker.AttachmentSpec(a),
+		Spec:     executor.AttachmentSpec(a),
 	}
 }

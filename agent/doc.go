@@ -1,10 +1,10 @@
 // Package agent is a meshswarm node: it connects the other packages and runs them.
 //
-// The process of a node, its daemon, has a socket that serves Docker's API (agent/apiserver) and a client of the container
-// engine. Below them runs one membership of a swarm after another, or none: the node resumes the one in its data
-// directory, or creates or joins a swarm. A membership constructs its parts, and runs them in one errgroup: the data
-// plane, the worker, the session with the leader, and on managers the control plane (agent/manager), which starts and
-// stops with the role in the node's certificate.
+// The process of a node, its daemon, has a socket that serves Docker's API (agent/apiserver) and a client of the
+// container engine. Below them runs one membership of a swarm after another, or none: the node resumes the one in its
+// data directory, or creates or joins a swarm. A membership constructs its parts, and runs them in one errgroup: the
+// data plane, the worker, the session with the leader, and on managers the control plane (agent/manager), which starts
+// and stops with the role in the node's certificate.
 //
 // Calls go one way. The API asks the daemon for the present member, a membership knows of the daemon only the type
 // process, and no part knows the membership.

@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // doctorTimeout is longer than the checks of `meshswarm doctor` may take.
@@ -17,12 +17,12 @@ const doctorTimeout = 30 * time.Second
 // doctor returns the function for api.Config.Doctor, or nil if the node has no parent process, because its binary may
 // then not be meshswarm. The function runs `meshswarm doctor` as a child of the node, so the checks see the node's
 // account and limits, and can be killed if they hang. Requests run one at a time.
-func (d *daemon) doctor() func(context.Context) ([]ownapi.Finding, error) {
+func (d *daemon) doctor() func(context.Context) ([]api.Finding, error) {
 	if d.cfg.Parent == nil {
 		return nil
 	}
 	turn := make(chan struct{}, 1)
-	return func(ctx context.Context) (found []ownapi.Finding, err error) {
+	return func(ctx context.Context) (found []api.Finding, err error) {
 		select {
 		case turn <- struct{}{}:
 			defer func() { <-turn }()

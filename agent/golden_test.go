@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/sealedfile"
@@ -66,7 +66,7 @@ func TestGolden(t *testing.T) {
 	goldentest.CheckWords(t, map[string]any{
 		"node.json": datadir.Node, "certificates": datadir.Certs, "raft": datadir.Raft, "tasks": datadir.Tasks,
 		"plugins": datadir.Plugins, "sandboxes": datadir.Sandboxes, "csi": datadir.CSI,
-		"2379": image.Port, "4791": meshport.TaskProxy, "4795": meshport.Volumes, "4796": meshport.PassedTLS,
+		"2379": imagecopy.Port, "4791": meshport.TaskProxy, "4795": meshport.Volumes, "4796": meshport.PassedTLS,
 	})
 }
 

@@ -10,38 +10,40 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	api "github.com/meshswarm/meshswarm/agent/apiserver"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // imageUpkeep maintains the engine's images according to the swarm's store. On every node it removes unused images. On
 // managers it also keeps images that are in no registry on two nodes, and checks the registry logins of services.
 type imageUpkeep struct {
 	nodeID      string
-	executor    *docker.Executor
-	exchange    *image.Exchange
-	twoNodes    *image.SecondNodes
-	logins      *image.Logins
-	unpublished *image.Unpublished
-	askRegistry api.AskRegistry
+	executor    *executor.Executor
+	exchange    *imagecopy.Exchange
+	twoNodes    *imagecopy.SecondNodes
+	logins      *imagecopy.Logins
+	unpublished *imagecopy.Unpublished
+	askRegistry apiserver.AskRegistry
 	cluster     func() *manager.Cluster // nil while no manager runs
 	log         *slog.Logger
 }
 
 // imagePeers returns the other nodes that are up, and so can be asked for an image.
-func imagePeers(a state.Assignments, self string) []image.Peer {
-	var out []image.Peer
+func imagePeers(a state.Assignments, self string) []imagecopy.Peer {
+	var out []imagecopy.Peer
 	for id, n := range a.Nodes {
 		if id != self && !n.Down && n.Mesh.Addr.IsValid() {
-			out = append(out, image.Peer{ID: id, Hostname: n.Hostname, Addr: n.Mesh.Addr, Manager: n.ControlAddr != ""})
+			out = append(out, imagecopy.Peer{
+				ID: id, Hostname: n.Hostname, Addr: n.Mesh.Addr, Manager: n.ControlAddr != "",
+			})
 		}
 	}
 	return out
@@ -58,11 +60,12 @@ func (u *imageUpkeep) runsImage(nodeID, name string) bool {
 	return slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool {
 		return slices.Contains(s.Nodes(), nodeID) &&
 			slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool {
-				return image.Name(u.Image) == image.Name(name)
+				return imagecopy.Name(u.Image) == imagecopy.Name(name)
 			})
 	}) || slices.ContainsFunc(v.TasksByNode(nodeID), func(t *state.Task) bool {
 		r := v.Revision(t.ServiceID, t.SpecVersion)
-		return r != nil && r.Spec.ContainerSpec != nil && image.Name(r.Spec.ContainerSpec.Image) == image.Name(name)
+		return r != nil && r.Spec.ContainerSpec != nil &&
+			imagecopy.Name(r.Spec.ContainerSpec.Image) == imagecopy.Name(name)
 	})
 }
 
@@ -81,7 +84,7 @@ func (u *imageUpkeep) view() (state.View, bool) {
 	return state.View{}, false
 }
 
-// recorded implements image.Config.Recorded.
+// recorded implements imagecopy.Config.Recorded.
 func (u *imageUpkeep) recorded(name string) *state.Image {
 	if v, isManager := u.view(); isManager {
 		return v.Image(name)
@@ -93,7 +96,7 @@ func (u *imageUpkeep) recorded(name string) *state.Image {
 func (u *imageUpkeep) hasBuilt() bool {
 	v, isManager := u.view()
 	return isManager && slices.ContainsFunc(v.Images(), func(i *state.Image) bool {
-		isAdmins := !slices.ContainsFunc(i.Names, stackimage.IsReserved) // deployers have a builder of their own
+		isAdmins := !slices.ContainsFunc(i.Names, imagename.IsReserved) // deployers have a builder of their own
 		return i.NodeID == u.nodeID && i.Origin == state.ImageDeployBuilt && isAdmins
 	})
 }
@@ -104,8 +107,8 @@ func isPullable(v state.View, name string) bool {
 	if record := v.ServiceImage(name); record != nil {
 		return record.InRegistry(name)
 	}
-	inNoRegistry := strings.HasPrefix(name, checkout.Repository+":") || stackimage.IsReserved(name)
-	return image.DigestOf(name) != "" && !inNoRegistry
+	inNoRegistry := strings.HasPrefix(name, projectfiles.Repository+":") || imagename.IsReserved(name)
+	return imagecopy.DigestOf(name) != "" && !inNoRegistry
 }
 
 // keepOnTwoNodes keeps the images that no registry has on two nodes, while this node is a manager.
@@ -148,7 +151,7 @@ func imagesToKeep(v state.View) []string {
 func sharedImages(v state.View) (names []string) {
 	for _, i := range v.Images() {
 		for tag := range i.Tags {
-			if stackimage.IsShared(tag) {
+			if imagename.IsShared(tag) {
 				names = append(names, tag+"@"+i.ID)
 			}
 		}
@@ -157,7 +160,7 @@ func sharedImages(v state.View) (names []string) {
 }
 
 // watchLogins checks the registry logins of services while this node is a manager. The leader also pulls their images
-// before the logins expire (image.Logins).
+// before the logins expire (imagecopy.Logins).
 func (u *imageUpkeep) watchLogins(ctx context.Context) error {
 	var tries sync.WaitGroup
 	defer tries.Wait()
@@ -167,7 +170,7 @@ func (u *imageUpkeep) watchLogins(ctx context.Context) error {
 		return err
 	}
 	for now := range ctxtime.AlignedTicks(ctx, loginsEvery) {
-		logins, leader := map[image.Login]bool{}, ""
+		logins, leader := map[imagecopy.Login]bool{}, ""
 		if c := u.cluster(); c != nil {
 			leader, _ = c.Leader()
 			v := c.Store().View()
@@ -187,33 +190,33 @@ func (u *imageUpkeep) watchLogins(ctx context.Context) error {
 
 // isOwnBuild reports whether an image is one that no registry is asked for.
 func isOwnBuild(v state.View, name string) bool {
-	return stackimage.IsReserved(name) || v.Image(name).Unpushed(name)
+	return imagename.IsReserved(name) || v.Image(name).Unpushed(name)
 }
 
-func loginOf(s *state.Service) image.Login {
-	return image.Login{Name: imageOf(&s.Spec.TaskTemplate), Auth: s.RegistryAuth}
+func loginOf(s *state.Service) imagecopy.Login {
+	return imagecopy.Login{Name: imageOf(&s.Spec.TaskTemplate), Auth: s.RegistryAuth}
 }
 
 func imageOf(t *swarm.TaskSpec) string {
 	if t.ContainerSpec == nil {
 		return ""
 	}
-	return image.Name(t.ContainerSpec.Image)
+	return imagecopy.Name(t.ContainerSpec.Image)
 }
 
 // filesImages returns the names of the images that carry the files of Compose projects. Each is named by a label of a
 // secret.
 func filesImages(v state.View) (names []string) {
 	for _, s := range v.Secrets() {
-		if name := s.Spec.Labels[checkout.LabelImage]; name != "" {
+		if name := s.Spec.Labels[projectfiles.LabelImage]; name != "" {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// needsImage implements image.Config.Needs. known is false on workers, and on a manager without a leader, which may not
-// know the newest services unless it is the only one.
+// needsImage implements imagecopy.Config.Needs. known is false on workers, and on a manager without a leader, which may
+// not know the newest services unless it is the only one.
 func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
 	c := u.cluster()
 	if c == nil {
@@ -224,9 +227,9 @@ func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
 }
 
 // needsImage reports whether a spec, a previous spec, a task that has not ended or a secret refers to an image with one
-// of the keys (image.Key).
+// of the keys (imagecopy.Key).
 func needsImage(v state.View, keys []string) bool {
-	hasKey := func(name string) bool { return slices.Contains(keys, image.Key(name)) }
+	hasKey := func(name string) bool { return slices.Contains(keys, imagecopy.Key(name)) }
 	if slices.ContainsFunc(filesImages(v), hasKey) || slices.ContainsFunc(sharedImages(v), hasKey) {
 		return true
 	}
@@ -238,7 +241,7 @@ func needsImage(v state.View, keys []string) bool {
 
 // serviceNeedsImage is needsImage for one service's specs and tasks.
 func serviceNeedsImage(v state.View, s *state.Service, keys []string) bool {
-	hasImage := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, image.Key(imageOf(t))) }
+	hasImage := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, imagecopy.Key(imageOf(t))) }
 	if hasImage(&s.Spec.TaskTemplate) {
 		return true
 	}
@@ -262,7 +265,7 @@ func stacksNeed(v state.View, keys []string) bool {
 			names = append(names, h.Image)
 		}
 		return slices.ContainsFunc(names, func(name string) bool {
-			return slices.Contains(keys, image.Key(name)) && !isPullable(v, image.Name(name))
+			return slices.Contains(keys, imagecopy.Key(name)) && !isPullable(v, imagecopy.Name(name))
 		})
 	}
 	inHistory := slices.ContainsFunc(v.Deploys(""), func(d *state.Deploy) bool {
@@ -274,15 +277,15 @@ func stacksNeed(v state.View, keys []string) bool {
 // withImages adds the problems with images to a manager's metrics: those on one node, images that a backup could
 // not restore, and refused registry logins.
 type withImages struct {
-	api.StatsSource
+	apiserver.StatsSource
 	images *imageUpkeep
 }
 
-// Stats implements api.StatsSource.
-func (w withImages) Stats() ownapi.Stats {
+// Stats implements apiserver.StatsSource.
+func (w withImages) Stats() api.Stats {
 	s := w.StatsSource.Stats()
 	for _, l := range w.images.twoNodes.Lone(time.Now()) {
-		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{
+		s.LoneImages = append(s.LoneImages, api.LoneImage{
 			Image: l.Name, NodeID: l.NodeID, Error: l.Err, Reasons: l.Reasons,
 		})
 	}
@@ -290,7 +293,7 @@ func (w withImages) Stats() ownapi.Stats {
 		s.BackupGaps = w.images.backupGaps(c.Store().View())
 		for _, service := range c.Store().View().Services() {
 			if why := w.images.logins.Refusal(loginOf(service)); why != "" {
-				s.RefusedLogins = append(s.RefusedLogins, ownapi.RefusedLogin{ServiceID: service.ID, Error: why})
+				s.RefusedLogins = append(s.RefusedLogins, api.RefusedLogin{ServiceID: service.ID, Error: why})
 			}
 		}
 	}

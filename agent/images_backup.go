@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // findTime limits how long a backup waits for the managers to say which images some tags mean.
@@ -43,18 +43,18 @@ func ownImages(v state.View, unpublished func(names []string) []string) (uses []
 		}
 		names := []string{imageOf(&s.Spec.TaskTemplate)}
 		for _, h := range state.PreStartHooks(&s.Spec) {
-			names = append(names, cmp.Or(image.Name(h.Image), names[0]))
+			names = append(names, cmp.Or(imagecopy.Name(h.Image), names[0]))
 		}
 		for _, name := range names {
 			users[name] = cmp.Or(users[name], s.Spec.Name)
 		}
 		for _, r := range s.Spec.TaskTemplate.ContainerSpec.Secrets {
-			if secret := v.Secret(r.SecretID); secret != nil && secret.Spec.Labels[checkout.LabelImage] != "" {
+			if secret := v.Secret(r.SecretID); secret != nil && secret.Spec.Labels[projectfiles.LabelImage] != "" {
 				gap := state.BackupGap{Cause: state.GapFiles, Name: r.SecretName, Service: s.Spec.Name}
 				if r.File != nil {
 					gap.Name, gap.Target = r.File.Name, r.File.Name
 				}
-				uses = append(uses, imageUse{secret.Spec.Labels[checkout.LabelImage], gap})
+				uses = append(uses, imageUse{secret.Spec.Labels[projectfiles.LabelImage], gap})
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func imageGaps(b *state.Backups, uses []imageUse) (gaps []state.BackupGap) {
 	return gaps
 }
 
-// ToBackUp implements backups.Images.
+// ToBackUp implements keeper.Images.
 func (u *imageUpkeep) ToBackUp(ctx context.Context, v state.View) map[string]string {
 	uses := u.ownImages(ctx, v)
 	ctx, cancel := context.WithTimeout(ctx, findTime)
@@ -124,23 +124,23 @@ func (u *imageUpkeep) ToBackUp(ctx context.Context, v state.View) map[string]str
 
 // knownID returns the ID that the store has for an image, or "". It is not exact if a tag may have moved in an engine.
 func knownID(v state.View, use imageUse) (id string, isExact bool) {
-	digest, record := image.DigestOf(use.name), v.Image(use.name)
+	digest, record := imagecopy.DigestOf(use.name), v.Image(use.name)
 	switch {
 	case use.gap.Cause == state.GapFiles:
 		return digest, true
 	case record.OnlyInSwarm(use.name):
-		return record.ID, digest != "" || stackimage.IsUnique(use.name, record.ID)
+		return record.ID, digest != "" || imagename.IsUnique(use.name, record.ID)
 	}
 	id = backupsOf(v).NamedImages[use.name].ID
 	return id, id != "" && digest != ""
 }
 
-// Open implements backups.Images.
+// Open implements keeper.Images.
 func (u *imageUpkeep) Open(ctx context.Context, id, name string) (*snapshot.ImageReader, error) {
 	return u.exchange.Open(ctx, id, name)
 }
 
-// backupID implements image.Config.BackupID.
+// backupID implements imagecopy.Config.BackupID.
 func (u *imageUpkeep) backupID(name string) string {
 	if v, isManager := u.view(); isManager {
 		return backupsOf(v).NamedImages[name].ID
@@ -148,13 +148,13 @@ func (u *imageUpkeep) backupID(name string) string {
 	return ""
 }
 
-// openOffSite implements image.Config.OffSite.
+// openOffSite implements imagecopy.Config.OffSite.
 func (u *imageUpkeep) openOffSite(ctx context.Context, id string) (*snapshot.ImageReader, error) {
 	v, isManager := u.view()
 	if !isManager || !mayRestoreImage(v, id) {
 		return nil, snapshot.ErrNoImage
 	}
-	store, err := backups.OpenImages(ctx, v.Cluster())
+	store, err := keeper.OpenImages(ctx, v.Cluster())
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func mayRestoreImage(v state.View, id string) bool {
 			return true
 		}
 	}
-	if slices.ContainsFunc(filesImages(v), func(name string) bool { return image.DigestOf(name) == id }) {
+	if slices.ContainsFunc(filesImages(v), func(name string) bool { return imagecopy.DigestOf(name) == id }) {
 		return b.Images
 	}
 	return b.Images && slices.ContainsFunc(control.ImagesInUse(v), func(name string) bool {

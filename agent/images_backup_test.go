@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func imageID(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
@@ -35,7 +35,9 @@ func viewWithImages(t *testing.T, b *state.Backups) state.View {
 	web.Spec.TaskTemplate.ContainerSpec.Secrets = []*swarm.SecretReference{
 		{SecretID: "files", File: &swarm.SecretReferenceFileTarget{Name: "/srv"}},
 	}
-	files := swarm.Annotations{Name: "files", Labels: map[string]string{checkout.LabelImage: "files:1@" + imageID("d")}}
+	files := swarm.Annotations{
+		Name: "files", Labels: map[string]string{projectfiles.LabelImage: "files:1@" + imageID("d")},
+	}
 	var batch state.Batch
 	for _, o := range []state.Object{
 		&state.Cluster{ID: "c", Backups: b}, &state.Secret{ID: "files", Spec: swarm.SecretSpec{Annotations: files}},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func TestNeedsImage(t *testing.T) {
@@ -29,7 +29,7 @@ func TestNeedsImage(t *testing.T) {
 			&state.Revision{ServiceID: "s", SpecVersion: version, Spec: spec("web:" + id).TaskTemplate},
 			&state.Task{ID: id, ServiceID: "s", SpecVersion: version, Slot: 1, Status: swarm.TaskStatus{State: is}})
 	}
-	files := swarm.Annotations{Name: "files", Labels: map[string]string{checkout.LabelImage: "files:1"}}
+	files := swarm.Annotations{Name: "files", Labels: map[string]string{projectfiles.LabelImage: "files:1"}}
 	objects = append(objects, &state.Secret{ID: "f", Spec: swarm.SecretSpec{Annotations: files}})
 	objects = append(objects, &state.Deploy{Stack: "shop", Number: 1, Services: []state.DeployedService{
 		{Spec: spec("meshswarm.alt/shop/web.alt:1")}, {Spec: spec("web:0")},

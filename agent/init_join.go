@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -44,7 +44,7 @@ func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error
 	if m := d.membership(); m != nil && req.ForceNewCluster {
 		return becomeOnlyManager(ctx, m, req)
 	}
-	delete(req.Spec.Labels, ownapi.LabelAcceptLoss) // there is no state to repair
+	delete(req.Spec.Labels, api.LabelAcceptLoss) // there is no state to repair
 	cfg := d.cfg
 	cfg.Join, cfg.Token = "", ""
 	setAddrs(&cfg, req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
@@ -71,7 +71,7 @@ func becomeOnlyManager(ctx context.Context, m *membership, req swarm.InitRequest
 		return "", errdefs.InvalidParameter(errors.New("a running node keeps its address: end it, and begin " +
 			"with `meshswarm up --force-new-cluster --advertise-addr " + asked + "`"))
 	}
-	loss := acceptLossIf(req.Spec.Labels[ownapi.LabelAcceptLoss] == "true")
+	loss := acceptLossIf(req.Spec.Labels[api.LabelAcceptLoss] == "true")
 	if err := m.recovery.forceNewCluster(ctx, loss); err != nil {
 		return "", err
 	}

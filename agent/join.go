@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -48,7 +48,7 @@ func becomeMember(ctx context.Context, o *order) (*member, error) {
 	if err == nil && serr == nil {
 		serr = s.CheckAddrs(identity)
 	}
-	if err == nil && errors.Is(serr, host.ErrAddrMissing) {
+	if err == nil && errors.Is(serr, hostnet.ErrAddrMissing) {
 		serr = &notYet{identity.NodeID(), "network", serr}
 	}
 	if serr != nil {

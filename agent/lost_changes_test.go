@@ -8,7 +8,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/state"
@@ -17,13 +17,13 @@ import (
 // A repair that drops changes needs consent, and leaves a record. One that drops none needs and leaves neither.
 func TestRepairNeedsConsent(t *testing.T) {
 	m := lostManager(t)
-	recorded := func() *ownapi.LostChanges {
+	recorded := func() *api.LostChanges {
 		t.Helper()
 		found, err := raft.Salvage(m.settings.Path(datadir.Raft), m.seal)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return ownapi.LostChangesOf(found.Store.View().Cluster().Spec.Labels)
+		return api.LostChangesOf(found.Store.View().Cluster().Spec.Labels)
 	}
 	if err := m.forceNewCluster(t.Context(), refuseLoss); err != nil || recorded() != nil {
 		t.Fatalf("without damage: %v, %v", err, recorded())
@@ -52,13 +52,13 @@ func TestLossesAddUp(t *testing.T) {
 	c := &state.Cluster{}
 	for day, count := range []uint64{3, 4} {
 		since := time.Date(2026, 5, day+1, 0, 0, 0, 0, time.UTC)
-		op, err := recordLoss(c, ownapi.LostChanges{Count: count, Since: since})
+		op, err := recordLoss(c, api.LostChanges{Count: count, Since: since})
 		if err != nil {
 			t.Fatal(err)
 		}
 		c = op.Object.(*state.Cluster)
 	}
-	if got := ownapi.LostChangesOf(c.Spec.Labels).String(); got != "7 changes made since 2026-05-01 00:00:00 UTC" {
+	if got := api.LostChangesOf(c.Spec.Labels).String(); got != "7 changes made since 2026-05-01 00:00:00 UTC" {
 		t.Error(got)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/meshswarm/meshswarm/agent/node/config"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -74,7 +74,7 @@ func (d *managerDialer) run(ctx context.Context) error {
 		}
 		d.mu.Unlock()
 		for a, conns := range from {
-			if !a.IsLoopback() && host.CheckAddr(a) != nil {
+			if !a.IsLoopback() && hostnet.CheckAddr(a) != nil {
 				for _, c := range conns {
 					_ = c.Close()
 				}

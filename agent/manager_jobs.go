@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	api "github.com/meshswarm/meshswarm/agent/apiserver"
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/apiserver"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/manager/notify"
@@ -33,8 +33,8 @@ type managerJobs struct {
 	nodes    meshDialer
 	images   *imageUpkeep
 	notifier notify.Notifier // without its Cluster
-	backup   backups.Writer
-	verifier *backups.Verifier
+	backup   keeper.Writer
+	verifier *keeper.Verifier
 
 	// collector is nil while no manager runs.
 	collector atomic.Pointer[stats.Collector]
@@ -76,11 +76,11 @@ func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 	notifier := j.notifier
 	notifier.Cluster = cluster
 	running.Go(func() { notifier.Run(ctx) })
-	keeper := backups.Keeper{
+	loop := keeper.Keeper{
 		Cluster: cluster, Write: j.backup.Write, Images: j.images,
 		Logger: j.settings.Logger.With("component", "backups"),
 	}
-	running.Go(func() { keeper.Run(ctx) })
+	running.Go(func() { loop.Run(ctx) })
 	running.Go(func() { j.verifier.Run(ctx, cluster) })
 	for range ctxtime.AlignedTicks(ctx, roleLook) {
 		if now := j.cluster(); now == nil || now.Store() != cluster.Store() {
@@ -101,7 +101,7 @@ func (j *managerJobs) fetchReport(ctx context.Context, nodeID string) (*stats.Re
 }
 
 // stats returns the metrics of this node's manager, nil if there are none.
-func (j *managerJobs) stats() api.StatsSource {
+func (j *managerJobs) stats() apiserver.StatsSource {
 	if c := j.collector.Load(); c != nil {
 		return withImages{c, j.images}
 	}

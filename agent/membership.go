@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	api "github.com/meshswarm/meshswarm/agent/apiserver"
+	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/backup/scratch"
 	"github.com/meshswarm/meshswarm/agent/logs/logstore"
 	"github.com/meshswarm/meshswarm/agent/logs/tasklog"
@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
-	space "github.com/meshswarm/meshswarm/agent/node/diskspace"
+	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/agent/node/leave"
@@ -30,9 +30,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -68,24 +68,24 @@ type membership struct {
 	dialer      *managerDialer
 	requests    *requestlog.Recorder
 	client      *rpc.Client
-	askRegistry api.AskRegistry
+	askRegistry apiserver.AskRegistry
 	siteKeys    *cert.Keyring
 	plane       *dataplane.Plane
 	assignments *dataplane.Assignments // the plane's
 	managers    *managerAddrs
 
 	// Tasks and volumes: membership_worker.go, membership_volumes.go.
-	images         *image.Exchange
+	images         *imagecopy.Exchange
 	imageUpkeep    *imageUpkeep
-	space          *space.Keeper
+	space          *diskspace.Keeper
 	clusterVolumes *csi.Node
-	executor       *docker.Executor
+	executor       *executor.Executor
 	disk           *disk.Disk
 	volumes        *volume.Node
 	ledger         *volume.Ledger
 	scratch        *scratch.Starter
 	orphans        *orphans.Orphans
-	worker         *task.Worker
+	worker         *worker.Worker
 	taskLogs       *tasklog.Collector
 
 	// The node and its leader.

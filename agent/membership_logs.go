@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs/logstore"
 	"github.com/meshswarm/meshswarm/agent/logs/tasklog"
 	"github.com/meshswarm/meshswarm/state"
@@ -24,13 +24,13 @@ func (m *membership) newTaskLogs() *tasklog.Collector {
 	})
 }
 
-// logsNotKept returns ownapi.NodeStats.LogsNotKept.
+// logsNotKept returns api.NodeStats.LogsNotKept.
 func logsNotKept(s *logstore.Store) string {
 	switch err := s.Failure(); {
 	case err == nil:
 		return ""
 	case errors.Is(err, logstore.ErrDiskFull):
-		return ownapi.LogsDiskFull
+		return api.LogsDiskFull
 	}
-	return ownapi.LogsWriteFailed
+	return api.LogsWriteFailed
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/net/http/httpproxy"
 
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/notify"
 	"github.com/meshswarm/meshswarm/agent/migrate"
@@ -97,7 +97,7 @@ func (m *membership) buildManagerJobs() {
 			Logger: s.Logger.With("component", "notify"),
 		},
 		verifier: m.newVerifier(),
-		backup:   backups.Writer{NodeID: m.nodeID, Version: s.Version, Logger: s.Logger},
+		backup:   keeper.Writer{NodeID: m.nodeID, Version: s.Version, Logger: s.Logger},
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/requestlog"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/engine"
-	proxyurl "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -26,7 +26,7 @@ func (m *membership) buildClient() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := proxyurl.CheckURL(proxy.URL); err != nil { // versions before 0.6 have stored any value
+	if err := proxyenv.CheckURL(proxy.URL); err != nil { // versions before 0.6 have stored any value
 		m.settings.Logger.Warn("the node does not use its stored HTTPS_PROXY", "err", err)
 		proxy = rpc.HTTPProxy{}
 	}

@@ -5,19 +5,19 @@ import (
 	"net"
 	"os"
 
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/backup/scratch"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/usage"
 )
 
 // newScratch constructs what starts databases on this node for `backup --verify`.
 func (m *membership) newScratch() *scratch.Starter {
 	return scratch.New(scratch.Config{
-		Prepare: docker.Helpers{Executor: m.executor}.PrepareTrial,
+		Prepare: executor.Helpers{Executor: m.executor}.PrepareTrial,
 		Create: func(ctx context.Context, tag string, names map[string]string) (scratch.Volumes, error) {
 			var volumes []disk.Volume
 			for from, name := range names {
@@ -37,9 +37,9 @@ func (m *membership) newScratch() *scratch.Starter {
 }
 
 // newVerifier constructs what rehearses recoveries while this node leads.
-func (m *membership) newVerifier() *backups.Verifier {
-	return &backups.Verifier{
-		Start: func(ctx context.Context, node string, d rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome {
+func (m *membership) newVerifier() *keeper.Verifier {
+	return &keeper.Verifier{
+		Start: func(ctx context.Context, node string, d verify.Database, fill verify.Fill) verify.Outcome {
 			if node == m.nodeID {
 				return m.scratch.Start(ctx, d, fill)
 			}

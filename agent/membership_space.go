@@ -3,34 +3,34 @@ package agent
 import (
 	"path/filepath"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
-	space "github.com/meshswarm/meshswarm/agent/node/diskspace"
+	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 )
 
 // newSpaceKeeper constructs what keeps room on the node's disks.
-func (m *membership) newSpaceKeeper() *space.Keeper {
+func (m *membership) newSpaceKeeper() *diskspace.Keeper {
 	s := m.settings
 	cacheDir, shrink := s.Path(datadir.Build), m.stackBuilder.shrinkCache
 	if m.builtin != nil {
 		cacheDir, shrink = s.Path(datadir.Engine), m.builtin.engine.ShrinkCache
 	}
-	return space.New(space.Config{
+	return diskspace.New(diskspace.Config{
 		DataDir:  s.DataDir,
 		LogFiles: []string{s.LogFile, filepath.Join(s.DataDir, access.AuditFile)},
-		Disks: func() []ownapi.Disk {
+		Disks: func() []api.Disk {
 			return facts.DescribeDisks(s.DataDir, m.executor.RootDir(), m.executor.VolumesDir())
 		},
 		Images:            m.images,
 		Engine:            m.engine,
 		Builtin:           m.builtin != nil,
 		HasBuilt:          func() bool { return m.imageUpkeep.hasBuilt() },
-		SandboxRepository: docker.SandboxRepository,
+		SandboxRepository: executor.SandboxRepository,
 		ShrinkCache:       shrink,
-		CacheDisks:        func() []ownapi.Disk { return facts.DescribeDisks(cacheDir) },
+		CacheDisks:        func() []api.Disk { return facts.DescribeDisks(cacheDir) },
 		Logger:            s.Logger,
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/volume/lease"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -20,7 +20,7 @@ import (
 func (m *membership) buildVolumes() {
 	m.disk = disk.New(disk.Config{
 		Client:  m.engine,
-		Helpers: docker.Helpers{Executor: m.executor},
+		Helpers: executor.Helpers{Executor: m.executor},
 		NodeID:  m.nodeID,
 		Dir:     m.settings.Path(datadir.Disk),
 		DataDir: m.settings.DataDir,

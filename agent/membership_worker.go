@@ -13,12 +13,12 @@ import (
 	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // buildExecutor constructs what gives tasks their images, volumes and containers.
@@ -40,7 +40,7 @@ func (m *membership) buildExecutor() (err error) {
 		return err
 	}
 	m.taskLogs = m.newTaskLogs()
-	m.executor, err = docker.New(docker.Config{
+	m.executor, err = executor.New(executor.Config{
 		Client:         m.engine,
 		NodeID:         m.nodeID,
 		SwarmID:        m.member.identity.SwarmID(),
@@ -90,7 +90,7 @@ func (m *membership) buildWorker() (err error) {
 		},
 		Log: s.Logger,
 	})
-	m.worker, err = task.NewWorker(task.Config{
+	m.worker, err = worker.New(worker.Config{
 		Executor:   m.executor,
 		Drain:      m.plane.Drain,
 		Dir:        s.Path(datadir.Tasks),
@@ -114,12 +114,12 @@ func (m *membership) buildWorker() (err error) {
 
 		Probe:          m.plane.Probe,
 		HasHealthCheck: m.executor.HasHealthCheck,
-		Leaderless:     &task.Leaderless{Assignments: m.assignments.Get, UnnamedVolumes: m.executor.UnnamedVolumes},
+		Leaderless:     &worker.Leaderless{Assignments: m.assignments.Get, UnnamedVolumes: m.executor.UnnamedVolumes},
 	})
 	return err
 }
 
-// admit implements docker.Config.Admit.
+// admit implements executor.Config.Admit.
 func (m *membership) admit(ctx context.Context, t state.AssignedTask) error {
 	if err := m.volumes.Admit(ctx, t); err != nil {
 		return err
@@ -127,14 +127,14 @@ func (m *membership) admit(ctx context.Context, t state.AssignedTask) error {
 	return m.ledger.Admit(ctx, t)
 }
 
-// permit implements task.Config.Permit: it returns an error while volumes, other containers or host ports keep a task
+// permit implements worker.Config.Permit: it returns an error while volumes, other containers or host ports keep a task
 // from starting.
 func (m *membership) permit(ctx context.Context, t state.AssignedTask) error {
 	if err := m.volumes.Permit(t); err != nil {
 		return err
 	}
 	if err := m.disk.CheckBinds(t.Binds(swarm.NodeDescription{Hostname: m.settings.Name()})); err != nil {
-		return task.Temporary(err)
+		return worker.Temporary(err)
 	}
 	if err := m.orphans.Permit(ctx, t); err != nil {
 		return err
@@ -146,23 +146,23 @@ func (m *membership) permit(ctx context.Context, t state.AssignedTask) error {
 }
 
 // newImageExchange constructs the node's part in the exchange of images.
-func (m *membership) newImageExchange() (*image.Exchange, error) {
-	fetched := &image.Fetched{
+func (m *membership) newImageExchange() (*imagecopy.Exchange, error) {
+	fetched := &imagecopy.Fetched{
 		Engine: m.engine,
 		Path:   m.settings.Path(datadir.FetchedImages),
-		Label:  checkout.LabelSwarm + "=" + m.member.identity.SwarmID(),
+		Label:  projectfiles.LabelSwarm + "=" + m.member.identity.SwarmID(),
 	}
-	var layers image.LayerStore
+	var layers imagecopy.LayerStore
 	if m.builtin != nil {
 		layers = engine.ImageStore(m.builtin.engine)
 	}
-	return image.New(image.Config{
+	return imagecopy.New(imagecopy.Config{
 		Engine:   m.engine,
 		Layers:   layers,
 		Dir:      m.settings.Path(datadir.Layers),
 		Listen:   meshport.Listener(m.plane.Stack, meshport.Images),
 		Dial:     m.plane.Stack.DialPeer,
-		Peers:    func() []image.Peer { return imagePeers(m.assignments.Get(), m.nodeID) },
+		Peers:    func() []imagecopy.Peer { return imagePeers(m.assignments.Get(), m.nodeID) },
 		Runs:     func(nodeID, name string) bool { return m.imageUpkeep.runsImage(nodeID, name) },
 		Recorded: func(name string) *state.Image { return m.imageUpkeep.recorded(name) },
 		DownNode: func(nodeID string) (name string, isDown bool) {
@@ -181,14 +181,14 @@ func (m *membership) newImageExchange() (*image.Exchange, error) {
 }
 
 func (m *membership) newImageUpkeep() *imageUpkeep {
-	logins := &image.Logins{Exchange: m.images}
+	logins := &imagecopy.Logins{Exchange: m.images}
 	return &imageUpkeep{
 		nodeID:      m.nodeID,
 		executor:    m.executor,
 		exchange:    m.images,
-		twoNodes:    &image.SecondNodes{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
+		twoNodes:    &imagecopy.SecondNodes{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
 		logins:      logins,
-		unpublished: &image.Unpublished{Exchange: m.images, HidesOrigin: m.executor.HidesOrigin},
+		unpublished: &imagecopy.Unpublished{Exchange: m.images, HidesOrigin: m.executor.HidesOrigin},
 		askRegistry: m.askRegistry,
 		cluster:     m.supervisor.Cluster,
 		log:         m.settings.Logger,

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	api "github.com/meshswarm/meshswarm/agent/apiserver"
+	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/migrate"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
@@ -72,7 +72,7 @@ type daemon struct {
 	cfg config.Config
 	// hostname is the node's name, also when no flag gives one.
 	hostname string
-	api      *api.Server
+	api      *apiserver.Server
 	// upgrader is nil without a parent.
 	upgrader *upgrader
 	// released is the membership that has ended for a handover, and whose data plane still runs.
@@ -169,7 +169,7 @@ func newDaemon(ctx context.Context, cfg config.Config) (*daemon, error) {
 		return nil, err
 	}
 	d.forwarded, d.taskProxy = d.api.Handler(), d.api.TaskProxy()
-	d.readSwarm = api.SwarmReader(d.api)
+	d.readSwarm = apiserver.SwarmReader(d.api)
 	return d, nil
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	nodevolume "github.com/meshswarm/meshswarm/agent/volume"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -33,7 +33,7 @@ func (m *membership) newLedger() *nodevolume.Ledger {
 
 // reportedEngine is the engine as the node reports it: with the volumes that have vanished.
 type reportedEngine struct {
-	*docker.Executor
+	*executor.Executor
 	ledger *nodevolume.Ledger
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/state"
@@ -21,20 +21,20 @@ const (
 )
 
 // ProbePeers implements api.Dialer.
-func (d meshDialer) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe {
-	var out []ownapi.PeerProbe
+func (d meshDialer) ProbePeers(ctx context.Context, o api.ProbeOptions) []api.PeerProbe {
+	var out []api.PeerProbe
 	for id, n := range d.plane.Assignments.Get().Nodes {
 		selected := o.Node == "" || id == o.Node
 		if id == d.self || !selected {
 			continue
 		}
-		probe := ownapi.PeerProbe{ID: id, Hostname: n.Hostname, Down: n.Down}
+		probe := api.PeerProbe{ID: id, Hostname: n.Hostname, Down: n.Down}
 		if n.Mesh.Endpoint.IsValid() {
 			probe.Addr = n.Mesh.Endpoint.String()
 		}
 		out = append(out, probe)
 	}
-	slices.SortFunc(out, func(a, b ownapi.PeerProbe) int {
+	slices.SortFunc(out, func(a, b api.PeerProbe) int {
 		return cmp.Or(cmp.Compare(a.Hostname, b.Hostname), cmp.Compare(a.ID, b.ID))
 	})
 	var g errgroup.Group
@@ -62,7 +62,7 @@ func (d meshDialer) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []own
 }
 
 // measure records the quality of the path to a node.
-func (d meshDialer) measure(ctx context.Context, probe *ownapi.PeerProbe) {
+func (d meshDialer) measure(ctx context.Context, probe *api.PeerProbe) {
 	key, err := mesh.ParsePublicKey(d.plane.Assignments.Get().Nodes[probe.ID].Mesh.PublicKey)
 	if err != nil {
 		return // it has just been removed
@@ -75,7 +75,7 @@ func (d meshDialer) measure(ctx context.Context, probe *ownapi.PeerProbe) {
 }
 
 // addPaths records the paths that the mesh uses to the nodes.
-func (d meshDialer) addPaths(probes []ownapi.PeerProbe) {
+func (d meshDialer) addPaths(probes []api.PeerProbe) {
 	nodes := d.plane.Assignments.Get().Nodes
 	ownNAT := d.plane.Mesh.NAT().String()
 	paths := d.plane.Paths()

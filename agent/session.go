@@ -15,8 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/site/cert"
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/state"
@@ -33,8 +33,8 @@ type leaderSession struct {
 	assignments *dataplane.Assignments
 	relays      *relay.Client
 	siteKeys    *cert.Keyring
-	worker      *task.Worker
-	executor    *docker.Executor
+	worker      *worker.Worker
+	executor    *executor.Executor
 	supervisor  *manager.Supervisor
 
 	connected atomic.Bool
@@ -105,7 +105,7 @@ func (s *leaderSession) trust(rootsPEM []byte) {
 	s.Refresh()
 }
 
-// content fetches a secret or config for a task (docker.Content).
+// content fetches a secret or config for a task (executor.Content).
 func (s *leaderSession) content(ctx context.Context, task string, kind state.Kind, id string) ([]byte, bool, error) {
 	c, err := s.Content(ctx, dispatch.ContentRequest{TaskID: task, Kind: kind, ID: id})
 	if errors.Is(err, rpc.ErrNotFound) {

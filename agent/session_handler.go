@@ -15,17 +15,16 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	nodevolume "github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // sessionHandler handles what the leader sends in a session: dispatch.Handler.
 type sessionHandler struct {
 	*dataplane.Assignments
-	executor       task.Executor
-	volumes        *docker.Executor
+	executor       worker.Executor
+	volumes        *executor.Executor
 	ledger         *nodevolume.Ledger
 	clusterVolumes *csi.Node
 }
@@ -63,7 +62,7 @@ func (h sessionHandler) Volumes(
 		labels := labelFilter(req.Filters)
 		out.Volumes, out.Reclaimed, err = h.volumes.PruneVolumes(ctx, req.All, req.Keep,
 			func(v *volume.Volume) bool { return matchLabels(labels, v.Labels) })
-	case stackvolume.VolumesListStack, stackvolume.VolumesDiscard, stackvolume.VolumesDropUnchanged:
+	case state.VolumesListStack, state.VolumesDiscard, state.VolumesDropUnchanged:
 		out, err = h.volumes.StackVolumes(ctx, req)
 	case state.VolumesRelease:
 		out.Users, err = h.clusterVolumes.Release(ctx, req.Name)

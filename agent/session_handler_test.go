@@ -10,13 +10,13 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // pruned is an engine whose stopped containers somebody removed.
 type pruned struct {
-	task.Executor
+	worker.Executor
 	asked container.LogsOptions
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
@@ -129,9 +129,9 @@ func (s *stackBuilder) useProxy(url, without string) {
 }
 
 // ProxyForEngine returns the node's proxy for the builds of Docker or Podman; the API asks for it.
-func (s *stackBuilder) ProxyForEngine() buildproxy.BuildProxy {
+func (s *stackBuilder) ProxyForEngine() proxyenv.BuildProxy {
 	if s.outerIsBuiltin {
-		return buildproxy.BuildProxy{}
+		return proxyenv.BuildProxy{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +139,7 @@ func (s *stackBuilder) ProxyForEngine() buildproxy.BuildProxy {
 	if s.proxy.HTTPSProxy != "" {
 		config.HTTPSProxy, config.NoProxy = s.proxy.HTTPSProxy, s.proxy.NoProxy
 	}
-	return buildproxy.NewBuildProxy(config)
+	return proxyenv.NewBuildProxy(config)
 }
 
 // run ends the engine when ctx ends. If there is a cache, it starts the engine after an hour, so that old entries

@@ -7,14 +7,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs/logstore"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
 	"github.com/meshswarm/meshswarm/agent/node/stats"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/netstack"
 )
@@ -23,7 +23,7 @@ import (
 type nodeMeter struct {
 	nodeID, dataDir string
 	plane           *dataplane.Plane
-	worker          *task.Worker
+	worker          *worker.Worker
 	facts           *facts.Facts
 	logs            *logstore.Store
 	status          *statusReporter
@@ -86,18 +86,18 @@ func (m nodeMeter) describe(r *stats.Report) {
 	r.Sites = m.plane.Web.Counts()
 	r.RefusedBalancer = m.plane.Web.RefusedBalancer()
 	budget := m.plane.Budget.State()
-	r.TrafficBudget = ownapi.TrafficBudget{
+	r.TrafficBudget = api.TrafficBudget{
 		Size: uint64(budget.Size), Used: uint64(budget.Used), Refusals: budget.Refusals, Refusing: budget.Refusing,
 	}
 	for _, s := range budget.Shortages {
-		shortage := ownapi.Shortage{Service: s.Service, Cause: string(s.Cause), Count: s.Count}
+		shortage := api.Shortage{Service: s.Service, Cause: string(s.Cause), Count: s.Count}
 		if s.Destination.IsValid() {
 			shortage.Destination = s.Destination.String()
 		}
 		r.Shortages = append(r.Shortages, shortage)
 	}
 	for _, p := range m.plane.MachinePorts() {
-		r.MachinePorts = append(r.MachinePorts, ownapi.MachinePort(p))
+		r.MachinePorts = append(r.MachinePorts, api.MachinePort(p))
 	}
 	paths := m.plane.Paths()
 	for id, n := range m.plane.Assignments.Get().Nodes {

@@ -11,13 +11,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/node/leave"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
@@ -99,8 +99,8 @@ func (r *statusReporter) cluster() (control.Cluster, bool) {
 
 // overlaps returns the swarm's subnets that collide with routes of this machine. It can only check the subnets that
 // this node knows: the mesh, the ingress network, and the networks of its tasks.
-func (r *statusReporter) overlaps() []ownapi.Overlap {
-	prefixes, _ := host.Prefixes() // facts.Facts logs the same error
+func (r *statusReporter) overlaps() []api.Overlap {
+	prefixes, _ := hostnet.Prefixes() // facts.Facts logs the same error
 	a := r.assignments.Get()
 	own := a.Nodes[r.member.identity.NodeID()].Mesh.Addr
 	routes := map[netip.Prefix][]control.Router{}
@@ -183,7 +183,7 @@ func (r *statusReporter) reportReady(problem string, alone bool) {
 	}
 	waiting := ""
 	if alone {
-		waiting = ownapi.WaitingText(r.get().Waiting)
+		waiting = api.WaitingText(r.get().Waiting)
 	}
 	r.settings.Ready(config.Info{
 		State:         r.get().State,

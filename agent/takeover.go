@@ -10,7 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
@@ -57,7 +57,7 @@ func awaitRelease(ctx context.Context, c config.Config) (*takeover, error) {
 	case errors.Is(err, io.EOF):
 		c.Logger.Warn("the old agent has ended before its handover: starting without")
 		t.old = nil
-		t.DrainTimeout = ownapi.DefaultDrainTimeout
+		t.DrainTimeout = api.DefaultDrainTimeout
 		return t, old.Close()
 	case err != nil:
 		return nil, fmt.Errorf("take over from the old agent: %w", err)
@@ -68,7 +68,7 @@ func awaitRelease(ctx context.Context, c config.Config) (*takeover, error) {
 // inherit makes a node that does not run yet the successor in an upgrade.
 func (d *daemon) inherit(t *takeover) error {
 	d.takeover = t
-	d.upgrader.request = ownapi.Upgrade{Timeout: ownapi.DefaultUpgradeTimeout, DrainTimeout: t.DrainTimeout}
+	d.upgrader.request = api.Upgrade{Timeout: api.DefaultUpgradeTimeout, DrainTimeout: t.DrainTimeout}
 	return d.sockets.Inherit(t.Sockets, t.listeners)
 }
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	program "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/agent/node/parent"
@@ -103,10 +103,10 @@ func TestCheckSuccessor(t *testing.T) {
 	if err := (config.Stored{Level: state.Level}).Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := checkSuccessor(program.Version{Level: state.Level, Handover: parent.Protocol}, dir); err != nil {
+	if err := checkSuccessor(binary.Version{Level: state.Level, Handover: parent.Protocol}, dir); err != nil {
 		t.Error(err)
 	}
-	for want, v := range map[string]program.Version{
+	for want, v := range map[string]binary.Version{
 		"restart the node": {Level: state.Level},
 		"too old":          {Level: state.Level - 1, Handover: parent.Protocol},
 	} {

@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/node/stats"
 	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -54,7 +54,7 @@ type meshDialer struct {
 	self      string // this node's ID
 	sandboxes string // their directory
 	plane     *dataplane.Plane
-	executor  *docker.Executor
+	executor  *executor.Executor
 }
 
 // DialNode implements api.Dialer.

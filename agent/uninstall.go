@@ -23,7 +23,7 @@ import (
 	nodevolume "github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -57,7 +57,7 @@ func Purge(ctx context.Context, dataDir, dockerHost string) error {
 	if err != nil {
 		return err
 	}
-	executor, err := docker.New(docker.Config{
+	exec, err := executor.New(executor.Config{
 		Client:         engine,
 		NodeID:         self.NodeID,
 		SwarmID:        self.SwarmID,
@@ -69,7 +69,7 @@ func Purge(ctx context.Context, dataDir, dockerHost string) error {
 	if err != nil {
 		return err
 	}
-	if err := leave.RemoveAll(ctx, executor); err != nil {
+	if err := leave.RemoveAll(ctx, exec); err != nil {
 		return err
 	}
 	// A plugin that is gone for good must not keep the node in the swarm: the next call finds no membership.
@@ -82,12 +82,12 @@ func Purge(ctx context.Context, dataDir, dockerHost string) error {
 // noNetwork is for an executor that only removes tasks.
 type noNetwork struct{}
 
-// Attach implements docker.Network.
+// Attach implements executor.Network.
 func (noNetwork) Attach(context.Context, state.AssignedTask, *sandbox.Handover) error {
 	return errors.New("a node that is being removed attaches nothing")
 }
 
-// Detach implements docker.Network.
+// Detach implements executor.Network.
 func (noNetwork) Detach(string) {}
 
 // LastMembership is what a node has last known of its swarm.
@@ -199,7 +199,7 @@ func clearEngine(ctx context.Context, host, volumesOf string) (kept []string, er
 	}
 	defer c.Close()
 	images, err := c.ImageList(ctx, image.ListOptions{
-		Filters: filters.NewArgs(filters.Arg("reference", docker.SandboxRepository)),
+		Filters: filters.NewArgs(filters.Arg("reference", executor.SandboxRepository)),
 	})
 	for _, i := range images {
 		if _, e := c.ImageRemove(ctx, i.ID, image.RemoveOptions{}); !cerrdefs.IsConflict(e) {

@@ -14,8 +14,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	program "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
@@ -31,19 +31,19 @@ const reloadTimeout = 3 * time.Minute
 // upgrader begins the upgrades of a node, and knows how they have ended (api.Upgrader). The parent carries them out.
 type upgrader struct {
 	d        *daemon
-	programs *program.Store
+	programs *binary.Store
 	log      *slog.Logger
 
 	mu sync.Mutex
 	// busy is true from a request until its outcome, in the old agent and in the new one.
 	busy    bool
-	request ownapi.Upgrade
+	request api.Upgrade
 	failure string
 }
 
-func newPrograms(dataDir, installed string) *program.Store {
+func newPrograms(dataDir, installed string) *binary.Store {
 	dir := filepath.Join(dataDir, datadir.Programs)
-	return &program.Store{Dir: dir, Installed: installed, Running: "/proc/self/exe"}
+	return &binary.Store{Dir: dir, Installed: installed, Running: "/proc/self/exe"}
 }
 
 func newUpgrader(d *daemon) *upgrader {
@@ -56,8 +56,8 @@ func newUpgrader(d *daemon) *upgrader {
 }
 
 // Program implements api.Upgrader.
-func (u *upgrader) Program(ctx context.Context, inspect bool) (p ownapi.Program, err error) {
-	p = ownapi.Program{Version: u.d.cfg.Version, Arch: runtime.GOARCH}
+func (u *upgrader) Program(ctx context.Context, inspect bool) (p api.Program, err error) {
+	p = api.Program{Version: u.d.cfg.Version, Arch: runtime.GOARCH}
 	if m := u.d.membership(); m != nil {
 		p.Draining = m.takeover.draining(m.plane)
 	}
@@ -91,7 +91,7 @@ func (u *upgrader) ReceiveProgram(sum string, r io.Reader) error {
 		return errUpgrading
 	}
 	err := u.programs.Receive(sum, r)
-	if errors.Is(err, program.ErrChecksum) {
+	if errors.Is(err, binary.ErrChecksum) {
 		return errdefs.InvalidParameter(err)
 	}
 	return err
@@ -108,7 +108,7 @@ func (u *upgrader) RemovePrograms() error {
 }
 
 // Upgrade implements api.Upgrader.
-func (u *upgrader) Upgrade(ctx context.Context, r ownapi.Upgrade) error {
+func (u *upgrader) Upgrade(ctx context.Context, r api.Upgrade) error {
 	if !u.isBusy() && u.programs.Runs(r.SHA256) {
 		u.log.Info("nothing to upgrade: the node runs the installed program", "version", u.d.cfg.Version)
 		return nil
@@ -131,7 +131,7 @@ func (u *upgrader) Upgrade(ctx context.Context, r ownapi.Upgrade) error {
 	return nil
 }
 
-func (u *upgrader) begin(ctx context.Context, r ownapi.Upgrade) error {
+func (u *upgrader) begin(ctx context.Context, r api.Upgrade) error {
 	if err := u.d.checkRestart(ctx); err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (u *upgrader) begin(ctx context.Context, r ownapi.Upgrade) error {
 		return err
 	}
 	version := ""
-	path, err := u.programs.Stage(ctx, r.SHA256, func(v program.Version) error {
+	path, err := u.programs.Stage(ctx, r.SHA256, func(v binary.Version) error {
 		version = v.Version
 		return checkSuccessor(v, u.d.cfg.DataDir)
 	})
@@ -151,7 +151,7 @@ func (u *upgrader) begin(ctx context.Context, r ownapi.Upgrade) error {
 }
 
 // checkSuccessor returns an error if a binary of this version cannot take over the node of a data directory.
-func checkSuccessor(v program.Version, dataDir string) error {
+func checkSuccessor(v binary.Version, dataDir string) error {
 	kept, _ := config.Load(dataDir) // checkRestart has read it
 	switch {
 	case v.Handover != parent.Protocol:
@@ -196,7 +196,7 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 			case e.Successor != nil:
 				return e.Successor
 			case e.Reload:
-				r := ownapi.Upgrade{Timeout: reloadTimeout, DrainTimeout: ownapi.DefaultDrainTimeout}
+				r := api.Upgrade{Timeout: reloadTimeout, DrainTimeout: api.DefaultDrainTimeout}
 				if err := u.Upgrade(ctx, r); errors.Is(err, errUpgrading) { // other errors are in the log
 					u.log.Warn("SIGUSR2 is ignored", "err", err)
 				}

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
@@ -177,9 +177,9 @@ func check(runtime string, ids userns.IDs, noUsers error) error {
 		return nil
 	}
 	const inNamespace = true
-	noPtrace := runsc.CheckPtrace(inNamespace) // runsc.Check remembers the answer
+	noPtrace := gvisor.CheckPtrace(inNamespace) // gvisor.Check remembers the answer
 	if runtime == "" {
-		return runsc.Check()
+		return gvisor.Check()
 	} else if noPtrace != nil {
 		return fmt.Errorf("users cannot be emulated, because %w: %s", noPtrace, realUsers)
 	}

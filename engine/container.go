@@ -22,7 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/durable"
-	glob "github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
@@ -177,7 +177,7 @@ func endShim(dir string) {
 func (c *ctr) removeLeftovers() {
 	patterns := []string{containerFile + ".tmp", "." + containerFile + ".*", "written.tar.tmp", "changes-*.tar"}
 	for _, pattern := range patterns {
-		left, _ := glob.Glob(c.dir, pattern)
+		left, _ := filesystem.Glob(c.dir, pattern)
 		for _, path := range left {
 			_ = os.Remove(path)
 		}

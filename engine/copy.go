@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/engine/archive"
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/engine/userns"
 )
@@ -192,7 +192,7 @@ func (cf *containerFiles) runProgram(
 	if err != nil {
 		return err
 	}
-	all := runsc.Capabilities()
+	all := gvisor.Capabilities()
 	process, err := json.Marshal(specs.Process{
 		Args: append([]string{Name}, args...), Cwd: "/", Env: []string{defaultPath},
 		Capabilities: &specs.LinuxCapabilities{Bounding: all, Effective: all, Permitted: all},

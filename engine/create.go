@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/errdefs"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 )
 
@@ -98,7 +98,7 @@ func (cr *creator) setDefaults(c *ctr) {
 }
 
 // merge fills in what the request leaves to the image, as Docker does.
-func merge(cfg *container.Config, image images.Image) error {
+func merge(cfg *container.Config, image imagestore.Image) error {
 	its := image.Config.Config
 	cfg.User = cmp.Or(cfg.User, its.User)
 	cfg.WorkingDir = cmp.Or(cfg.WorkingDir, its.WorkingDir)
@@ -139,7 +139,7 @@ func merge(cfg *container.Config, image images.Image) error {
 }
 
 // mergeHealth completes the health check of the request with the image's.
-func mergeHealth(cfg *container.Config, image images.Image) {
+func mergeHealth(cfg *container.Config, image imagestore.Image) {
 	its := image.Config.Config.Healthcheck
 	if its == nil {
 		return

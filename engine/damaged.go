@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/pkg/stringid"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
@@ -53,7 +53,7 @@ func findDamage(dir engineDir, log *slog.Logger) (all []damage) {
 
 // damagedImages lists the images that need a repair.
 func damagedImages(store *imageStore) (all []damage) {
-	for _, image := range images.Damaged(store.Store) {
+	for _, image := range imagestore.Damaged(store.Store) {
 		name := stringid.TruncateID(image.ID.String())
 		key := imagesDir + "/" + name
 		if len(image.RepoTags) > 0 {

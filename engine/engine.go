@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/engine/build"
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/internal/ctxhttp"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
@@ -28,8 +28,8 @@ type Config struct {
 	Dir string
 	// Runtime is NativeRuntime, or the program of an OCI runtime (crun, runc). Empty: gVisor.
 	Runtime string
-	// SandboxRepository is the repository name of this binary's own images (agent/worker/executor). Their containers run the
-	// binary directly, without an OCI runtime.
+	// SandboxRepository is the repository name of this binary's own images (agent/worker/executor). Their containers
+	// run the binary directly, without an OCI runtime.
 	SandboxRepository string
 	Version           string
 	Logger            *slog.Logger
@@ -168,6 +168,6 @@ func (e *Engine) Run(ctx context.Context) error {
 	g.Go(func() error { return ctxhttp.Serve(ctx, srv, ln) })
 	g.Go(func() error { return (&memoryGuard{table: e.table, log: e.log}).run(ctx) })
 	g.Go(func() error { return e.builder.Run(ctx) })
-	g.Go(func() error { return images.RunChecks(ctx, e.images.Store) })
+	g.Go(func() error { return imagestore.RunChecks(ctx, e.images.Store) })
 	return errors.Join(g.Wait(), e.images.Close())
 }

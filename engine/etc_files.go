@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // etcMounts writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their mounts. It skips a
@@ -80,7 +80,7 @@ func hosts(h *container.HostConfig, machine func(path string) string) string {
 	}
 	for _, extra := range h.ExtraHosts {
 		name, addr, _ := strings.Cut(extra, ":")
-		if addr == egresslist.HostGateway {
+		if addr == egress.HostGateway {
 			addr = machineAddress()
 		}
 		text += addr + "\t" + name + "\n"

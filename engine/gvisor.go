@@ -21,12 +21,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/engine/archive"
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/gvisor/gofer"
 	"github.com/meshswarm/meshswarm/engine/gvisor/sentry"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/shim"
-	glob "github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // gVisor returns gVisor's command line. host-uds and host-fifo are for sockets and pipes in mounts: those of the
@@ -89,7 +89,7 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 	}
 
 	l.mountInit(o)
-	return native.ReadOnly(o.Process, runsc.Capabilities())
+	return native.ReadOnly(o.Process, gvisor.Capabilities())
 }
 
 // recordOwners makes gVisor serve a container's mounts through our file server (package gofer), which keeps owners in
@@ -194,7 +194,7 @@ func hasMountPoints(root fs.FS, o *specs.Spec) bool {
 
 // deleteGVisor removes what a gVisor that was killed has left of a container.
 func (rt *runtimes) deleteGVisor(c *ctr) {
-	left, _ := glob.Glob(rt.dir.path("run"), "*"+c.ID[:12]+"*")
+	left, _ := filesystem.Glob(rt.dir.path("run"), "*"+c.ID[:12]+"*")
 	var machine unix.Sysinfo_t
 	_ = unix.Sysinfo(&machine)
 	// gVisor kills the processes whose IDs it has stored. After a reboot, those IDs belong to other processes.

@@ -19,7 +19,7 @@ import (
 	"github.com/docker/docker/pkg/jsonmessage"
 
 	"github.com/meshswarm/meshswarm/engine/build"
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 // imageRoutes are the routes of Docker's API for images. Docker's own router for them would bring its builder along.
@@ -80,7 +80,7 @@ func (s *imageStore) summaries(o image.ListOptions) []*image.Summary {
 }
 
 // matches applies the filters of a list. It also removes from i the names that the filter reference does not match.
-func (s *imageStore) matches(i *images.Image, f filters.Args) bool {
+func (s *imageStore) matches(i *imagestore.Image, f filters.Args) bool {
 	for bound, order := range map[string]int{"before": -1, "since": 1} {
 		for _, name := range f.Get(bound) {
 			if other, err := s.Get(name); err != nil || i.Created.Compare(other.Created) != order {
@@ -150,7 +150,7 @@ func (r imageRoutes) history(_ context.Context, w http.ResponseWriter, _ *http.R
 
 // messages returns a function that streams progress to a client, and one that ends the stream. The second writes an
 // error as a message, because the HTTP status may have been sent already.
-func messages(w http.ResponseWriter) (images.Progress, func(error)) {
+func messages(w http.ResponseWriter) (imagestore.Progress, func(error)) {
 	w.Header().Set("Content-Type", "application/json")
 	out := ioutils.NewWriteFlusher(w)
 	enc := json.NewEncoder(out)
@@ -223,8 +223,8 @@ func (r imageRoutes) remove(_ context.Context, w http.ResponseWriter, req *http.
 
 // pruneSteps removes the cached steps of removed images, as Docker removes their untagged parents. Otherwise the steps
 // would keep the layers, and the removal would free nothing. had lists the images before the removal.
-func (r imageRoutes) pruneSteps(had []images.Image, removed []image.DeleteResponse) (freed int64) {
-	gone := slices.DeleteFunc(had, func(i images.Image) bool {
+func (r imageRoutes) pruneSteps(had []imagestore.Image, removed []image.DeleteResponse) (freed int64) {
+	gone := slices.DeleteFunc(had, func(i imagestore.Image) bool {
 		return !slices.Contains(removed, image.DeleteResponse{Deleted: i.ID.String()})
 	})
 	if len(gone) == 0 {
@@ -235,7 +235,7 @@ func (r imageRoutes) pruneSteps(had []images.Image, removed []image.DeleteRespon
 
 func (r imageRoutes) prune(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
 	f := filtersOf(req)
-	keep := func(i images.Image) bool { return !selects(f, i.Config.Config.Labels, i.Created) }
+	keep := func(i imagestore.Image) bool { return !selects(f, i.Config.Config.Labels, i.Created) }
 	had := r.images.List()
 	freed, removed, err := r.images.Prune(keep, is(f, "dangling", true))
 	if err != nil {

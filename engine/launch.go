@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/errdefs"
 
-	systemd "github.com/meshswarm/meshswarm/engine/cgroup"
+	"github.com/meshswarm/meshswarm/engine/cgroup"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/engine/userns"
 )
@@ -66,7 +66,7 @@ func (l *launcher) launch(ctx context.Context, c *ctr) error {
 	if spec.Unit == "" {
 		return nil
 	}
-	if err := systemd.Find().StartScope(ctx, spec.Unit, "container "+c.Name, pid, c.build); err != nil {
+	if err := cgroup.Find().StartScope(ctx, spec.Unit, "container "+c.Name, pid, c.build); err != nil {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 		return fmt.Errorf("make a control group for the container: %w", err)
 	}

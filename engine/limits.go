@@ -16,7 +16,7 @@ import (
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
 
-	systemd "github.com/meshswarm/meshswarm/engine/cgroup"
+	"github.com/meshswarm/meshswarm/engine/cgroup"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -32,7 +32,7 @@ func checkLimits(r container.Resources) error {
 	case r.Memory > 0 && r.Memory < minMemory:
 		//lint:ignore ST1005 Docker's text
 		return errdefs.InvalidParameter(errors.New("Minimum memory limit allowed is 6MB"))
-	case (r.NanoCPUs > 0 || r.CPUQuota > 0) && !systemd.Find().Has("cpu"):
+	case (r.NanoCPUs > 0 || r.CPUQuota > 0) && !cgroup.Find().Has("cpu"):
 		return errdefs.NotImplemented(errors.New("the built-in container engine cannot limit processors on this " +
 			"machine: that takes systemd and control groups of version 2 (`meshswarm doctor` says what is missing)"))
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/engine/shim"
-	logs "github.com/meshswarm/meshswarm/engine/shimlog"
+	"github.com/meshswarm/meshswarm/engine/shimlog"
 )
 
 // ContainerLogs implements Docker's container backend.
@@ -29,7 +29,7 @@ func (con *console) ContainerLogs(
 	if c.HostConfig.LogConfig.Type == "none" {
 		return nil, false, errdefs.NotImplemented(errors.New("configured logging driver does not support reading"))
 	}
-	q, err := logs.ParseQuery(o)
+	q, err := shimlog.ParseQuery(o)
 	if err != nil {
 		return nil, false, err
 	}
@@ -41,7 +41,7 @@ func (con *console) ContainerLogs(
 	out := make(chan *backend.LogMessage, 64)
 	go func() {
 		defer close(out)
-		err := logs.Read(ctx, c.dir, q, ended, func(l shim.Entry) bool {
+		err := shimlog.Read(ctx, c.dir, q, ended, func(l shim.Entry) bool {
 			m := &backend.LogMessage{Line: []byte(l.Log), Source: l.Stream, Timestamp: l.Time}
 			select {
 			case out <- m:
@@ -62,9 +62,9 @@ func (con *console) ContainerLogs(
 
 // writeLogs writes the log so far.
 func writeLogs(ctx context.Context, c *ctr, stdout, stderr io.Writer) error {
-	q, _ := logs.ParseQuery(&container.LogsOptions{ShowStdout: stdout != nil, ShowStderr: stderr != nil})
+	q, _ := shimlog.ParseQuery(&container.LogsOptions{ShowStdout: stdout != nil, ShowStderr: stderr != nil})
 	var failed error
-	err := logs.Read(ctx, c.dir, q, nil, func(l shim.Entry) bool {
+	err := shimlog.Read(ctx, c.dir, q, nil, func(l shim.Entry) bool {
 		w := stdout
 		if l.Stream == "stderr" {
 			w = stderr

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/engine/archive"
-	confine "github.com/meshswarm/meshswarm/engine/landlock"
+	"github.com/meshswarm/meshswarm/engine/landlock"
 	"github.com/meshswarm/meshswarm/engine/userns"
 )
 
@@ -126,14 +126,14 @@ func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) 
 
 // startBeneath starts this program so that it reaches only one directory, where the machine has Landlock.
 func startBeneath(cmd *exec.Cmd, dir string) error {
-	rules, err := confine.New(confine.NoNetwork)
-	if errors.Is(err, confine.ErrNoLandlock) { // the node has UnconfinedRuntime
+	rules, err := landlock.New(landlock.NoNetwork)
+	if errors.Is(err, landlock.ErrNoLandlock) { // the node has UnconfinedRuntime
 		return cmd.Start()
 	} else if err != nil {
 		return err
 	}
-	if err := errors.Join(rules.AllowProgram(cmd.Path), rules.AllowPaths(confine.Write, dir)); err != nil {
+	if err := errors.Join(rules.AllowProgram(cmd.Path), rules.AllowPaths(landlock.Write, dir)); err != nil {
 		return err
 	}
-	return rules.Start(cmd, confine.Owners)
+	return rules.Start(cmd, landlock.Owners)
 }

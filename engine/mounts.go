@@ -26,7 +26,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/engine/archive"
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/shim"
 )
@@ -161,7 +161,7 @@ func (cr *creator) copyOut(c *ctr, files fs.FS, from, to string) error {
 	}
 	dir, ids := strings.TrimPrefix(from, "/"), cr.runtimes.ids
 	_, labelled, _ := labelledOwner(c.Config.Labels)
-	if err := images.Unpack(root, dir, to, ids); err != nil {
+	if err := imagestore.Unpack(root, dir, to, ids); err != nil {
 		return err
 	}
 	recordsOwners := ids.Single() && cr.runtimes.of(c) == nil && !labelled

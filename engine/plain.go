@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
-	confine "github.com/meshswarm/meshswarm/engine/landlock"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/landlock"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 )
@@ -25,14 +25,14 @@ func IsPlain(runtime string) bool { return runtime == LandlockRuntime || runtime
 
 // CheckPlain returns why this process could not start containers with a runtime that needs no namespaces.
 func CheckPlain(runtime string) error {
-	if err := runsc.Check(); err != nil {
+	if err := gvisor.Check(); err != nil {
 		return err
 	}
 	const inNamespace = false
-	if err := runsc.CheckPtrace(inNamespace); err != nil {
+	if err := gvisor.CheckPtrace(inNamespace); err != nil {
 		return fmt.Errorf("gVisor cannot run: %w", err)
 	}
-	if err := confine.Check(); err != nil && runtime != UnconfinedRuntime {
+	if err := landlock.Check(); err != nil && runtime != UnconfinedRuntime {
 		return fmt.Errorf("%w: `--oci-runtime %s` does without, but then a task that breaks out of gVisor has the "+
 			"whole account", err, UnconfinedRuntime)
 	}

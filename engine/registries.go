@@ -24,7 +24,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/net/http/httpproxy"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
@@ -36,7 +36,7 @@ import (
 func dockerDirs() []string { return []string{filepath.Join(xdg.ConfigHome, "docker"), "/etc/docker"} }
 
 // registries reads the registry settings from daemon.json and certs.d in each of dirs.
-func registries(dirs []string) (o images.PullOptions, err error) {
+func registries(dirs []string) (o imagestore.PullOptions, err error) {
 	for _, dir := range dirs {
 		o.Certs = append(o.Certs, filepath.Join(dir, "certs.d"))
 		path := filepath.Join(dir, "daemon.json")
@@ -81,10 +81,10 @@ func proxyConfig(url, without string) *httpproxy.Config {
 }
 
 // AskRegistries returns a function that asks an image's registry as this engine would, for nodes with any engine. Its
-// results come from images.Client.Distribution; auth is encoded as in Docker's API. UseProxy describes the proxy.
+// results come from imagestore.Client.Distribution; auth is encoded as in Docker's API. UseProxy describes the proxy.
 func AskRegistries(log *slog.Logger, proxy, without string,
 ) func(ctx context.Context, name, auth string) (registry.DistributionInspect, error) {
-	client := images.NewClient(log)
+	client := imagestore.NewClient(log)
 	return func(ctx context.Context, name, auth string) (none registry.DistributionInspect, err error) {
 		ref, err := reference.ParseNormalizedNamed(name)
 		if err != nil {
@@ -100,7 +100,7 @@ func AskRegistries(log *slog.Logger, proxy, without string,
 }
 
 // pullOptions returns the settings for a request to a registry.
-func (s *registrySettings) pullOptions() (images.PullOptions, error) {
+func (s *registrySettings) pullOptions() (imagestore.PullOptions, error) {
 	o, err := registries(dockerDirs())
 	o.Proxy = s.proxy.Load()
 	return o, err
@@ -131,7 +131,7 @@ func (s *registrySettings) AuthenticateToRegistry(
 	}
 	o.Auth = *a
 	host := cmp.Or(dockerregistry.ConvertToHostname(a.ServerAddress), dockerregistry.IndexName)
-	if err := images.Login(ctx, host, o); err != nil {
+	if err := imagestore.Login(ctx, host, o); err != nil {
 		return "", "", err
 	}
 	return "Login Succeeded", "", nil

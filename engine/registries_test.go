@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 // TestRegistries: the account's settings come before the machine's, and wrong ones name their file.
@@ -30,7 +30,7 @@ func TestRegistries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := images.PullOptions{
+	want := imagestore.PullOptions{
 		Insecure: []string{"10.0.0.0/8", "old.example:5000"},
 		Mirrors:  []string{"https://own.example/", "http://mirror.example/hub"},
 		Certs:    []string{own + "/certs.d", empty + "/certs.d", machine + "/certs.d"},

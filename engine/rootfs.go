@@ -10,7 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/engine/userns"
 )
@@ -20,7 +20,7 @@ const imagesDir = "images"
 
 // imageStore gives containers the images of the store, in the form that the engine's runtime needs.
 type imageStore struct {
-	*images.Store
+	*imagestore.Store
 	// sharesLayers: the store keeps layers unpacked, for overlays. Else each image is an EROFS file.
 	sharesLayers bool
 	ids          userns.IDs
@@ -32,17 +32,17 @@ type imageStore struct {
 func openImages(rt *runtimes, sandboxes string, log *slog.Logger) (s *imageStore, err error) {
 	s = &imageStore{sharesLayers: rt.native != nil, ids: rt.ids, sandboxes: sandboxes}
 	if dir := rt.dir.path(imagesDir); s.sharesLayers {
-		s.Store, err = images.OpenShared(dir, log, images.Sharing{IDs: rt.ids, InUse: rt.dir.startedOn})
+		s.Store, err = imagestore.OpenShared(dir, log, imagestore.Sharing{IDs: rt.ids, InUse: rt.dir.startedOn})
 	} else {
-		s.Store, err = images.Open(dir, log)
+		s.Store, err = imagestore.Open(dir, log)
 	}
 	return s, err
 }
 
 // ImageStore returns the images of an engine, for what Docker's API lacks: reading single layers.
-func ImageStore(e *Engine) *images.Store { return e.images.Store }
+func ImageStore(e *Engine) *imagestore.Store { return e.images.Store }
 
-func (s *imageStore) steps() images.Steps { return images.Steps{Store: s.Store} }
+func (s *imageStore) steps() imagestore.Steps { return imagestore.Steps{Store: s.Store} }
 
 // startedOn reports whether any container was last started with dir, a directory of the image store, at the top of its
 // root file system. It compares only the name within the store, because the engine's own directory may be reached by
@@ -69,7 +69,7 @@ func (s *imageStore) useFor(c *ctr) (release func(), err error) {
 	return s.Use(digest.Digest(c.Image), c.ID)
 }
 
-// root returns an image in the form that images.OpenFiles and images.Unpack read.
+// root returns an image in the form that imagestore.OpenFiles and imagestore.Unpack read.
 func (s *imageStore) root(id digest.Digest) (string, error) {
 	if s.sharesLayers {
 		root, _, err := s.LayerDirs(id)
@@ -84,13 +84,13 @@ func (s *imageStore) files(id string) (root fs.FS, done func(), err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return images.OpenFiles(from)
+	return imagestore.OpenFiles(from)
 }
 
 // forKernel returns an image in the form that a shim mounts in the machine's kernel.
 func (s *imageStore) forKernel(id string) (*shim.Native, error) {
 	root, dirs, err := s.LayerDirs(digest.Digest(id))
-	n := &shim.Native{Unpack: images.UnpackCommand(root)}
+	n := &shim.Native{Unpack: imagestore.UnpackCommand(root)}
 	if len(dirs) > 0 {
 		n.Tree, n.Lower = dirs[0], dirs[1:]
 	}

@@ -25,13 +25,13 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine/archive"
 	"github.com/meshswarm/meshswarm/engine/build"
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/secrets/secretenv"
@@ -81,7 +81,7 @@ func (r *runner) leavesRange(ctx context.Context, run build.Run) bool {
 	if r.runtimes.ids.Lacks(user.UID, user.GID) {
 		return true
 	}
-	return err == nil && images.HasOutsideOwners(root)
+	return err == nil && imagestore.HasOutsideOwners(root)
 }
 
 // Check implements build.Runner.
@@ -92,7 +92,7 @@ func (r *runner) Check() error {
 	if r.runtimes.native == nil || !r.needsGVisor() {
 		return nil
 	}
-	switch err := runsc.Check(); {
+	switch err := gvisor.Check(); {
 	case err == nil:
 		return nil
 	case r.noOverlay.Load():
@@ -276,9 +276,9 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 		Addrs:    []netip.Prefix{netip.MustParsePrefix("192.0.0.6/30")},
 		Gateways: []netip.Addr{netip.MustParseAddr("192.0.0.5")},
 	}
-	if ipv6only.IsIPv6Only() {
-		device.Addrs = append(device.Addrs, ipv6only.TaskPrefix(device.Addrs[0]))
-		device.Gateways = append(device.Gateways, ipv6only.TaskAddr(device.Gateways[0]))
+	if ipaddr.IsIPv6Only() {
+		device.Addrs = append(device.Addrs, ipaddr.TaskPrefix(device.Addrs[0]))
+		device.Gateways = append(device.Gateways, ipaddr.TaskAddr(device.Gateways[0]))
 	}
 	spec := shim.Spec{Args: []string{"sandbox", box.dir}, Build: true}
 	if s.r.runtimes.plain() {
@@ -401,7 +401,7 @@ func (s *step) findCapabilities(ctx context.Context) error {
 	})
 }
 
-// capable is what images.Steps.Files returns.
+// capable is what imagestore.Steps.Files returns.
 type capable interface {
 	Capabilities(ctx context.Context, name string) (string, error)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/errdefs"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/engine/userns"
@@ -145,7 +145,7 @@ func (rt *runtimes) find() (err error) {
 			return err
 		}
 	}
-	rt.program, err = runsc.Install(rt.dir.path("runsc"))
+	rt.program, err = gvisor.Install(rt.dir.path("runsc"))
 	return err
 }
 
@@ -157,7 +157,7 @@ func (rt *runtimes) removeOld(containers map[string]*ctr) error {
 			used[s.Runtime[0]] = true
 		}
 	}
-	return runsc.RemoveOthers(rt.dir.path("runsc"), used)
+	return gvisor.RemoveOthers(rt.dir.path("runsc"), used)
 }
 
 // of returns the runtime of a container's next start, or nil for gVisor. A container with an archive from `docker cp`
@@ -225,7 +225,7 @@ func (l *launcher) checkRuntime(c *ctr) error {
 	if len(c.HostConfig.MaskedPaths)+len(c.HostConfig.ReadonlyPaths) > 0 {
 		return refuse("masked or read-only paths in gVisor", useNative)
 	}
-	if err := runsc.Check(); err != nil && l.runtimes.native != nil { // else the start fails, and the node says why
+	if err := gvisor.Check(); err != nil && l.runtimes.native != nil { // else the start fails, and the node says why
 		return errdefs.NotImplemented(err)
 	}
 	return nil

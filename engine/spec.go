@@ -17,8 +17,8 @@ import (
 	"github.com/moby/sys/signal"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	systemd "github.com/meshswarm/meshswarm/engine/cgroup"
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/cgroup"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
@@ -128,7 +128,7 @@ func (l *launcher) writeBundle(c *ctr, s *shim.Spec) error {
 	}
 	runtime := l.runtimes.of(c)
 	s.Launch, s.MemoryLimit = runtime != nil && runtime.Name == NativeRuntime, c.HostConfig.Memory
-	s.GroupLimits = systemd.Find().GroupLimits(c.limits(), runtime != nil)
+	s.GroupLimits = cgroup.Find().GroupLimits(c.limits(), runtime != nil)
 	if len(s.GroupLimits) > 0 {
 		s.Unit = fmt.Sprintf("meshswarm-%s-%s.scope", s.ID, newID()[:8]) // the last start's may still be there
 	}
@@ -267,12 +267,12 @@ func (l *launcher) userFiles(c *ctr) (files fs.FS, done func(), err error) {
 // set.
 func capabilities(add, drop []string, privileged bool) ([]string, error) {
 	if privileged {
-		return runsc.Capabilities(), nil
+		return gvisor.Capabilities(), nil
 	}
 	basics := caps.DefaultCapabilities()
 	isAll := func(name string) bool { return strings.EqualFold(name, "ALL") }
 	if slices.ContainsFunc(add, isAll) {
-		basics = runsc.Capabilities()
+		basics = gvisor.Capabilities()
 		add = slices.DeleteFunc(slices.Clone(add), isAll)
 	}
 	return caps.TweakCapabilities(basics, add, drop, false)

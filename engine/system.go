@@ -21,8 +21,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine/archive"
 	"github.com/meshswarm/meshswarm/engine/binds"
-	systemd "github.com/meshswarm/meshswarm/engine/cgroup"
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/cgroup"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/hostdevices"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/engine/userns"
@@ -37,7 +37,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 	host, _ := os.Hostname()
 	total, _ := memory()
 	cores, _, _ := usage.OwnCPU(machineRoot, runtime.NumCPU())
-	manager, driver := systemd.Find(), "none"
+	manager, driver := cgroup.Find(), "none"
 	if manager.Has("cpu") {
 		driver = "systemd"
 	}
@@ -65,7 +65,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 	if e.runtimes.configured != "" {
 		i.Runtimes[e.runtimes.name()] = system.RuntimeWithStatus{}
 	}
-	if !e.runtimes.plain() && runsc.Check() == nil {
+	if !e.runtimes.plain() && gvisor.Check() == nil {
 		i.Runtimes[BuiltinRuntime] = system.RuntimeWithStatus{}
 	}
 	e.table.mu.Lock()

@@ -9,8 +9,7 @@ import (
 	"net/netip"
 	"slices"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
@@ -202,8 +201,8 @@ func (v *dnsView) LacksIPv4() bool { return v.proxy.uplink.isIPv6Only() }
 
 // Reaches implements routedView of package dns.
 func (v *dnsView) Reaches(a netip.Addr) bool {
-	translated := len(v.proxy.uplink.nat64()) > 0 && publicip.IsPublic(a)
-	return translated || v.proxy.tables().networkOf(a) != nil || ipv6only.HasRoute(a)
+	translated := len(v.proxy.uplink.nat64()) > 0 && ipaddr.IsPublic(a)
+	return translated || v.proxy.tables().networkOf(a) != nil || ipaddr.HasRoute(a)
 }
 
 // dialUpstream connects to a name server: through the stack if it is in an overlay network, otherwise as the host.

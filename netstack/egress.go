@@ -13,7 +13,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -50,9 +50,9 @@ const (
 	egressDialTimeout = 30 * time.Second
 )
 
-// egress carries what tasks send to the outside. gVisor ends the task's connection, and an ordinary socket of this
+// egressProxy carries what tasks send to the outside. gVisor ends the task's connection, and an ordinary socket of this
 // process continues it.
-type egress struct {
+type egressProxy struct {
 	ip      *ipStack
 	tables  func() *tables
 	outside *portShares
@@ -72,8 +72,8 @@ type egressFlow struct {
 	pass firewall.Pass
 }
 
-func newEgress(run *proxyRun) *egress {
-	e := &egress{
+func newEgressProxy(run *proxyRun) *egressProxy {
+	e := &egressProxy{
 		ip: run.ip, tables: run.proxy.tables, outside: newPortShares(run.proxy.outside), run: run,
 		attempts: newAttempts(attemptLimits{maxDestinationAttempts, maxTaskAttempts, maxAttempts}),
 		udp:      newEgressUDP(run),
@@ -86,7 +86,7 @@ func newEgress(run *proxyRun) *egress {
 
 // start handles the packets that belong to no socket of the stack. If a handler returns false, gVisor answers: a TCP
 // segment with a reset, a datagram with "port unreachable".
-func (e *egress) start() {
+func (e *egressProxy) start() {
 	e.ip.SetTransportProtocolHandler(tcp.ProtocolNumber, e.handleTCP)
 	e.ip.SetTransportProtocolHandler(udp.ProtocolNumber, e.handleUDP)
 	e.ip.SetTransportProtocolHandler(icmp.ProtocolNumber4, e.handleICMP)
@@ -94,9 +94,9 @@ func (e *egress) start() {
 }
 
 // apply ends the connections of tasks that are no longer here, or whose network has become internal.
-func (e *egress) apply(t *tables) {
+func (e *egressProxy) apply(t *tables) {
 	stays := func(task netip.Addr) bool {
-		task = ipv6only.Origin(task)
+		task = ipaddr.Origin(task)
 		n := t.networkOf(task)
 		if n == nil || n.Internal {
 			return false
@@ -108,7 +108,7 @@ func (e *egress) apply(t *tables) {
 	e.udp.endIf(func(m *udpMapping) bool { return !stays(m.task.Addr()) })
 }
 
-func (e *egress) close() {
+func (e *egressProxy) close() {
 	e.flows.close()
 	e.udp.close()
 	e.pings.close()
@@ -116,12 +116,12 @@ func (e *egress) close() {
 
 // mayLeaveIPv6Only applies the extra rules for a machine without IPv4: tasks must not reach its cloud's metadata
 // service over IPv6, nor use its NAT64 to reach an IPv4 address that mayLeave refuses.
-func (e *egress) mayLeaveIPv6Only(src, dst netip.Addr) bool {
+func (e *egressProxy) mayLeaveIPv6Only(src, dst netip.Addr) bool {
 	uplink := e.run.proxy.uplink
 	if dst.Is4() || !uplink.isIPv6Only() {
 		return true
 	}
-	if ipv6only.IsMetadata(dst) {
+	if ipaddr.IsMetadata(dst) {
 		return false
 	}
 	inner, translated := uplink.nat64().ToIPv4(dst)
@@ -131,10 +131,10 @@ func (e *egress) mayLeaveIPv6Only(src, dst netip.Addr) bool {
 // mayLeave reports whether src is in a network that is not internal, and dst is a unicast address outside of that
 // network. Subnets of other overlay networks count as outside, but the addresses of the stack itself do not.
 func mayLeave(t *tables, src, dst netip.Addr) bool {
-	if ipv6only.Origin(dst) != dst {
+	if ipaddr.Origin(dst) != dst {
 		return false // such an address serves only as a source
 	}
-	src = ipv6only.Origin(src)
+	src = ipaddr.Origin(src)
 	n := t.networkOf(src)
 	if n == nil || n.Internal || t.inMesh(src) {
 		return false

@@ -26,7 +26,7 @@ func (v verdict) allows() bool {
 
 // judge applies the rules for all tasks, the task's list, and the rule for its own machine. Each can only forbid. last
 // is the pass of a connection that is open already.
-func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
+func (e *egressProxy) judge(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
 	t := e.tables()
 	var v verdict
 	if protocol == "tcp" {
@@ -64,7 +64,7 @@ func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last
 }
 
 // admit is judge for what a task has sent. It counts and records a refusal.
-func (e *egress) admit(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
+func (e *egressProxy) admit(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
 	v := e.judge(src, dst, protocol, last)
 	if v.machine != firewall.MachineAllowed {
 		e.recordMachine(src, dst, protocol, v.machine)
@@ -81,7 +81,7 @@ func (e *egress) admit(src netip.Addr, dst netip.AddrPort, protocol string, last
 
 // recordMachine records a task's use of a port of its own machine. A published port needs no entry: it is closed only
 // because it has no task yet, or for a cause that the node reports anyway.
-func (e *egress) recordMachine(src netip.Addr, dst netip.AddrPort, protocol string, v firewall.MachineVerdict) {
+func (e *egressProxy) recordMachine(src netip.Addr, dst netip.AddrPort, protocol string, v firewall.MachineVerdict) {
 	isPublished := slices.ContainsFunc(e.tables().Ports, func(p Port) bool {
 		isThere := len(p.At) == 0 || slices.Contains(p.At, dst.Addr())
 		return p.Port == dst.Port() && p.Protocol == protocol && isThere && p.Serve == nil
@@ -92,7 +92,7 @@ func (e *egress) recordMachine(src netip.Addr, dst netip.AddrPort, protocol stri
 }
 
 // isMetadata reports whether a destination is a cloud's metadata service, also behind the machine's NAT64.
-func (e *egress) isMetadata(to netip.AddrPort) bool {
+func (e *egressProxy) isMetadata(to netip.AddrPort) bool {
 	if behind := e.destination(to).Behind; behind.IsValid() {
 		to = netip.AddrPortFrom(behind, to.Port())
 	}
@@ -100,7 +100,7 @@ func (e *egress) isMetadata(to netip.AddrPort) bool {
 }
 
 // destination adds to an address where the machine's NAT64 leads.
-func (e *egress) destination(to netip.AddrPort) firewall.Destination {
+func (e *egressProxy) destination(to netip.AddrPort) firewall.Destination {
 	d := firewall.Destination{To: to}
 	if to.Addr().Is6() {
 		d.Behind, _ = e.run.proxy.uplink.nat64().ToIPv4(to.Addr())
@@ -143,7 +143,7 @@ func (n *Netstack) applyLists() {
 }
 
 // endUnlisted ends those connections of some tasks that their lists forbid.
-func (e *egress) endUnlisted(tasks map[netip.Addr]*Link) {
+func (e *egressProxy) endUnlisted(tasks map[netip.Addr]*Link) {
 	e.flows.cutIf(func(f egressFlow) bool {
 		return tasks[f.task] != nil && e.judge(f.task, f.to, "tcp", f.pass).unlisted
 	})

@@ -20,14 +20,14 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/netstack/dns/dnstest"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
-func egressList(value string) *egresslist.List {
+func egressList(value string) *egress.List {
 	if value == "" {
 		return nil
 	}
-	return egresslist.In(map[string]string{egresslist.Label: value})
+	return egress.In(map[string]string{egress.Label: value})
 }
 
 // listedMachine is a machine whose tasks share a list, and the addresses that they have learned.

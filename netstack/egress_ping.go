@@ -54,7 +54,7 @@ func newPinger(run *proxyRun) *pinger {
 }
 
 // handleICMP forwards the echo requests that reach the stack. It leaves those for the stack's own addresses to gVisor.
-func (e *egress) handleICMP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
+func (e *egressProxy) handleICMP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
 	src, dst := netipAddr(id.RemoteAddress), netipAddr(id.LocalAddress)
 	if !src.IsValid() || !dst.IsValid() {
 		net := pkt.Network()

@@ -47,7 +47,7 @@ func (t *tables) siteServer(src netip.Addr, dst netip.AddrPort) func(net.Conn) {
 }
 
 // acceptSite hands a task's connection to the node's sites, which have their own limits.
-func (e *egress) acceptSite(r *tcp.ForwarderRequest, flow egressFlow, serve func(net.Conn)) {
+func (e *egressProxy) acceptSite(r *tcp.ForwarderRequest, flow egressFlow, serve func(net.Conn)) {
 	id, wq := r.ID(), new(waiter.Queue)
 	ep, refused := r.CreateEndpoint(wq)
 	r.Complete(refused != nil)

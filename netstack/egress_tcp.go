@@ -13,13 +13,13 @@ import (
 	"gvisor.dev/gvisor/pkg/waiter"
 
 	"github.com/meshswarm/meshswarm/internal/budget"
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
 // handleTCP handles the segments that belong to no connection of the stack. It passes a permitted SYN to the forwarder,
 // and returns false to make gVisor answer with a reset.
-func (e *egress) handleTCP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
+func (e *egressProxy) handleTCP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
 	flags := header.TCP(pkt.TransportHeader().Slice()).Flags()
 	if flags&(header.TCPFlagSyn|header.TCPFlagAck|header.TCPFlagRst) != header.TCPFlagSyn {
 		return false
@@ -49,7 +49,7 @@ const withReset = true
 
 // forwardTCP runs in a goroutine of its own. It dials the destination before the task's handshake completes, so that a
 // task sees a refused connection as refused.
-func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
+func (e *egressProxy) forwardTCP(r *tcp.ForwarderRequest) {
 	id := r.ID()
 	if !e.run.add() {
 		r.Complete(withReset)
@@ -88,7 +88,7 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 }
 
 // countFailure counts a socket of the host that could not be opened. A UDP socket has no destination.
-func (e *egress) countFailure(protocol, service string, to netip.AddrPort, err error) {
+func (e *egressProxy) countFailure(protocol, service string, to netip.AddrPort, err error) {
 	result := "failed"
 	if errors.Is(err, errNoSourcePort) {
 		result = "limit"
@@ -99,13 +99,13 @@ func (e *egress) countFailure(protocol, service string, to netip.AddrPort, err e
 }
 
 // claimOf returns the claim for a socket of the host that stands for one of a task.
-func (e *egress) claimOf(task netip.Addr, bytes int64) budget.Claim {
+func (e *egressProxy) claimOf(task netip.Addr, bytes int64) budget.Claim {
 	service := e.tables().serviceOf(task)
-	return budget.Claim{Service: service, Client: ipv6only.Origin(task), Bytes: bytes, Files: 1, Preferred: true}
+	return budget.Claim{Service: service, Client: ipaddr.Origin(task), Bytes: bytes, Files: 1, Preferred: true}
 }
 
 // open dials the destination, and then accepts the task's connection. closed is that of portShares.dial.
-func (e *egress) open(
+func (e *egressProxy) open(
 	r *tcp.ForwarderRequest, claim budget.Claim, dst netip.AddrPort,
 ) (c *taskConn, closed func(), err error) {
 	out, closed, err := e.dial(r.ID(), claim.Service, dst)
@@ -131,7 +131,7 @@ func (e *egress) open(
 }
 
 // dial connects to the destination of an attempt. If another attempt displaces it, its time has run out early.
-func (e *egress) dial(id stack.TransportEndpointID, service string, dst netip.AddrPort) (duplex, func(), error) {
+func (e *egressProxy) dial(id stack.TransportEndpointID, service string, dst netip.AddrPort) (duplex, func(), error) {
 	ctx, cancel := context.WithTimeout(e.run.ctx, egressDialTimeout)
 	defer cancel()
 	e.attempts.beginDial(id, cancel)
@@ -151,7 +151,7 @@ func (e *egress) dial(id stack.TransportEndpointID, service string, dst netip.Ad
 }
 
 // track is flows.add for a connection whose list may have changed while it was being opened.
-func (e *egress) track(f egressFlow, cut, drain func()) (remove func(), ok bool) {
+func (e *egressProxy) track(f egressFlow, cut, drain func()) (remove func(), ok bool) {
 	remove, ok = e.flows.add(f, cut, drain)
 	if ok && !e.judge(f.task, f.to, "tcp", f.pass).allows() {
 		remove()
@@ -161,7 +161,7 @@ func (e *egress) track(f egressFlow, cut, drain func()) (remove func(), ok bool)
 }
 
 // splice joins a task's connection with that to the outside until both have ended, and then calls closed.
-func (e *egress) splice(flow egressFlow, c *taskConn, closed func()) {
+func (e *egressProxy) splice(flow egressFlow, c *taskConn, closed func()) {
 	remove, ok := e.track(flow, c.cut, c.drain)
 	if !ok {
 		c.discard(e.run)

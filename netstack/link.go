@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 	"github.com/meshswarm/meshswarm/netstack/tasksocket"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Kind is the kind of a link's file.
@@ -80,7 +80,7 @@ type Link struct {
 	kernel     kernelLink
 
 	// appliedList is the egress list that the open connections obey. Netstack.mu guards it.
-	appliedList *egresslist.List
+	appliedList *egress.List
 
 	// The network in tabs, cached by the reader.
 	tabs *tables

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -185,7 +185,7 @@ func (l *Link) resolve(t *tables, c *meteredConn, ip []byte) {
 	b := dst.As16()
 	p := &l.meter.peers[b[15]%meterPeers]
 	if p.addr != dst || p.client != c.client {
-		own := t.Services[ipv6only.Origin(packet.Src(ip))]
+		own := t.Services[ipaddr.Origin(packet.Src(ip))]
 		peer := peerService(t, l.net, dst)
 		*p = meteredPeer{addr: dst, client: c.client, published: !c.client && peer == ""}
 		switch {

@@ -212,7 +212,7 @@ type proxyRun struct {
 	ip       *ipStack
 	kernel   *kernelConns
 	publish  *publisher
-	egress   *egress
+	egress   *egressProxy
 	gateways *gatewayDNS
 	peers    *peerListeners
 	poller   poller
@@ -239,7 +239,7 @@ func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*pro
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	r.gateways = newGatewayDNS(r)
 	r.publish = newPublisher(r)
-	r.egress = newEgress(r)
+	r.egress = newEgressProxy(r)
 	r.peers = &peerListeners{run: r, open: make(map[*peerListener]*stackListener)}
 	r.egress.start()
 	return r, nil

@@ -30,12 +30,12 @@ func (o pausedEgress) DialContext(ctx context.Context, network string, to netip.
 func TestEgressStopsBeforeHandshake(t *testing.T) {
 	tests := map[string]struct {
 		to      string
-		pauseIn func(e *egress, pause func())
+		pauseIn func(e *egressProxy, pause func())
 	}{
-		"outside": {"203.0.113.9:80", func(e *egress, pause func()) {
+		"outside": {"203.0.113.9:80", func(e *egressProxy, pause func()) {
 			e.outside = newPortShares(pausedEgress{Egress: e.outside.outside, pause: pause})
 		}},
-		"site": {"10.1.0.1:443", func(e *egress, pause func()) {
+		"site": {"10.1.0.1:443", func(e *egressProxy, pause func()) {
 			var calls atomic.Int32
 			current := e.tables
 			e.tables = func() *tables {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
@@ -264,7 +264,7 @@ func (c *tables) networkOf(a netip.Addr) *network {
 }
 
 // serviceOf returns the ID of the service of a task's address, or "".
-func (c *tables) serviceOf(task netip.Addr) string { return c.Services[ipv6only.Origin(task)] }
+func (c *tables) serviceOf(task netip.Addr) string { return c.Services[ipaddr.Origin(task)] }
 
 // inMesh reports whether a is in the subnet of the nodes' mesh addresses.
 func (c *tables) inMesh(a netip.Addr) bool {

@@ -9,8 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 const (
@@ -28,7 +27,7 @@ type uplink struct {
 	log *slog.Logger
 
 	lacksIPv4 atomic.Pointer[dated[bool]]
-	prefixes  atomic.Pointer[dated[ipv6only.NAT64]]
+	prefixes  atomic.Pointer[dated[ipaddr.NAT64]]
 	ports     atomic.Pointer[dated[portRange]] // the zero range if it is unknown
 	// wanted asks run for a lookup, so an idle node makes none. known is closed after the first.
 	wanted chan struct{}
@@ -52,7 +51,7 @@ func (u *uplink) isIPv6Only() bool {
 	}
 	last := u.lacksIPv4.Load()
 	if last == nil || time.Since(last.at) > routesMaxAge {
-		last = &dated[bool]{ipv6only.IsIPv6Only(), time.Now()}
+		last = &dated[bool]{ipaddr.IsIPv6Only(), time.Now()}
 		u.lacksIPv4.Store(last)
 	}
 	return last.value
@@ -60,7 +59,7 @@ func (u *uplink) isIPv6Only() bool {
 
 // nat64 returns the prefixes of a machine with only IPv6. It waits only for the first lookup, because packets wait
 // meanwhile.
-func (u *uplink) nat64() ipv6only.NAT64 {
+func (u *uplink) nat64() ipaddr.NAT64 {
 	if !u.isIPv6Only() {
 		return nil
 	}
@@ -104,22 +103,22 @@ func (u *uplink) run(ctx context.Context) {
 
 // lookUp asks the name servers for the NAT64 prefixes. If they do not answer, it keeps the last result.
 func (u *uplink) lookUp(ctx context.Context) {
-	prefixes, err := ipv6only.FindNAT64(ctx)
+	prefixes, err := ipaddr.FindNAT64(ctx)
 	if err != nil {
 		u.log.Debug("the name servers have not said whether there is NAT64", "err", err)
 		if last := u.prefixes.Load(); last != nil {
 			prefixes = last.value
 		}
 	}
-	u.prefixes.Store(&dated[ipv6only.NAT64]{prefixes, time.Now()})
+	u.prefixes.Store(&dated[ipaddr.NAT64]{prefixes, time.Now()})
 }
 
 // throughNAT64 returns the address to which the machine has to send in order to reach another. Private addresses are
 // never translated: behind the NAT64 they would mean some other network.
-func throughNAT64(nat64 ipv6only.NAT64, to netip.AddrPort) netip.AddrPort {
+func throughNAT64(nat64 ipaddr.NAT64, to netip.AddrPort) netip.AddrPort {
 	addr := to.Addr().Unmap()
-	translatable := len(nat64) > 0 && addr.Is4() && publicip.IsPublic(addr)
-	if !translatable || ipv6only.HasRoute(addr) {
+	translatable := len(nat64) > 0 && addr.Is4() && ipaddr.IsPublic(addr)
+	if !translatable || ipaddr.HasRoute(addr) {
 		return to
 	}
 	return netip.AddrPortFrom(nat64.ToIPv6(addr), to.Port())
@@ -146,7 +145,7 @@ func (u *uplink) ListenPacket(ctx context.Context, network string) (net.PacketCo
 // nat64Socket is a socket for IPv4 addresses whose datagrams go through NAT64. It reports no ICMP errors.
 type nat64Socket struct {
 	*net.UDPConn
-	nat64 ipv6only.NAT64
+	nat64 ipaddr.NAT64
 }
 
 // WriteTo implements net.PacketConn.

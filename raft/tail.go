@@ -15,7 +15,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	datasync "github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
 const (
@@ -206,7 +206,7 @@ func (t *tailLog) appendLocked(record []byte, last uint64) error {
 	if _, err := t.file.WriteAt(record, int64(t.next.offset)); err != nil {
 		return err
 	}
-	if err := datasync.SyncData(t.file); err != nil {
+	if err := durable.SyncData(t.file); err != nil {
 		return err
 	}
 	t.next.offset += len(record)

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/keyheap"
-	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -37,7 +37,7 @@ type board struct {
 	services       map[string]*serviceInfo
 	tasks          map[string]*taskInfo
 	ports          map[portKey]string // published ingress ports: service ID
-	data           *placement.Map     // where the data of tasks lives
+	data           *locality.Map      // where the data of tasks lives
 	clusterVolumes *clusterVolumes
 	sets           volumeSets   // volumes with copies, or on the move
 	mesh           *pool        // the nodes' mesh addresses
@@ -95,7 +95,7 @@ func newBoard(v state.View, at time.Time) *board {
 		toReconcile: orchestratorQueue{services: set{}, timers: keyheap.New[placeKey](time.Time.Before)},
 		toReap:      reaperQueue{tasks: set{}, places: map[placeKey]struct{}{}, services: set{}, networks: set{}},
 	}
-	b.data = placement.New(boardTasks{b}, placementRules{}, v)
+	b.data = locality.New(boardTasks{b}, placementRules{}, v)
 	if c := v.Cluster(); c != nil {
 		b.set(c)
 	}

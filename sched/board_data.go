@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// boardTasks implements placement.Tasks.
+// boardTasks implements locality.Tasks.
 type boardTasks struct{ b *board }
 
 func (x boardTasks) Live(serviceID string) (tasks []*state.Task) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -24,7 +24,7 @@ type nodeChoice struct {
 
 // waitingSharers returns the tasks of sharers that also wait for a node, and have no data of their own, not even in a
 // set or on a removed node.
-func (dr *dataRoom) waitingSharers(sharers []placement.Sharer) []*taskInfo {
+func (dr *dataRoom) waitingSharers(sharers []locality.Sharer) []*taskInfo {
 	var out []*taskInfo
 	for _, s := range sharers {
 		for _, t := range dr.b.liveTasks(s.Spec.ServiceID) {
@@ -78,7 +78,7 @@ func (dr *dataRoom) mostRoom(j *filterRun, nodes []*nodeInfo, waitingSharers []*
 }
 
 // bestPlace returns the best node with a task's data, or none if none of them can run it.
-func (dr *dataRoom) bestPlace(j *filterRun, places []placement.Place, sharers []placement.Sharer) nodeChoice {
+func (dr *dataRoom) bestPlace(j *filterRun, places []locality.Place, sharers []locality.Sharer) nodeChoice {
 	nodes := make([]*nodeInfo, len(places))
 	for i, at := range places {
 		nodes[i] = dr.b.nodes[at.Node.ID]
@@ -92,7 +92,7 @@ func (dr *dataRoom) bestPlace(j *filterRun, places []placement.Place, sharers []
 // comingSharers returns the services with constraints that a deploy in progress has yet to create, and that will share
 // volumes with a revision. Their constraints have to count now, because the revision's task cannot move once it has
 // started.
-func (dr *dataRoom) comingSharers(r *revisionInfo) []placement.Sharer {
+func (dr *dataRoom) comingSharers(r *revisionInfo) []locality.Sharer {
 	b := dr.b
 	s := b.services[r.ServiceID]
 	d := dr.stacks.deployInProgress(s)
@@ -117,7 +117,7 @@ func (dr *dataRoom) comingSharers(r *revisionInfo) []placement.Sharer {
 	for n := range b.allNodes { // they decide which services are kept apart
 		planned.data.SetNode(n.ID, n)
 	}
-	return slices.DeleteFunc(planned.data.Sharers(revisions[0].data), func(o placement.Sharer) bool {
+	return slices.DeleteFunc(planned.data.Sharers(revisions[0].data), func(o locality.Sharer) bool {
 		_, isComing := coming[planned.services[o.Spec.ServiceID].service.Spec.Name]
 		return !isComing
 	})
@@ -137,8 +137,8 @@ func (dr *dataRoom) replaceable(t *taskInfo) bool {
 }
 
 // regrouping reports whether a sharer has just been evicted by regroup.
-func (dr *dataRoom) regrouping(sharers []placement.Sharer) bool {
-	return slices.ContainsFunc(sharers, func(o placement.Sharer) bool {
+func (dr *dataRoom) regrouping(sharers []locality.Sharer) bool {
+	return slices.ContainsFunc(sharers, func(o locality.Sharer) bool {
 		for _, p := range dr.b.services[o.Spec.ServiceID].places {
 			if slices.ContainsFunc(p.tasks, func(t *state.Task) bool { return t.Evicted && live(t) }) {
 				return true

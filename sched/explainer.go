@@ -8,7 +8,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
 	"github.com/meshswarm/meshswarm/state/portrange"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -166,7 +165,7 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 	if !s.service.Stopped.IsZero() {
 		ex.explainStopped(e, s)
 	}
-	if why := oversize.WhySetAside(b.view, s.service); !why.Empty() {
+	if why := state.WhySetAside(b.view, s.service); !why.Empty() {
 		e.summarize("%s", why)
 	}
 	leftOut, _ := devices.Problems(s.service.Spec.Labels)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	enginegap "github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -22,14 +22,14 @@ func engineFilter() filter {
 			lacks: lacked,
 		},
 		why: func(j *filterRun, n *nodeInfo) reason.Message {
-			isSupported := func(g enginegap.MissingOption) bool { return !g.In(&n.node.Description) }
+			isSupported := func(g state.MissingOption) bool { return !g.In(&n.node.Description) }
 			gaps := slices.DeleteFunc(slices.Clone(j.r.gaps), isSupported)
 			return reason.Public("its engine does not support " + strings.Join(optionsOf(gaps), " or "))
 		},
 	}
 }
 
-func optionsOf(gaps []enginegap.MissingOption) (options []string) {
+func optionsOf(gaps []state.MissingOption) (options []string) {
 	for _, g := range gaps {
 		options = append(options, g.Option())
 	}

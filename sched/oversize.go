@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 )
 
 // proposeInParts proposes a batch, in several parts if it does not fit into one entry of the log. It returns the index
@@ -103,7 +102,7 @@ func (m *loop) recordSetAside(ctx context.Context, in *commitQueue) error {
 	record := map[string]uint64{}
 	for key, a := range b.setAside {
 		if o := b.get(a.object); o != nil && b.isSetAside(o) {
-			record[oversize.SetAsideKey(o)] = o.Head().Modified
+			record[state.SetAsideKey(o)] = o.Head().Modified
 		} else {
 			delete(b.setAside, key)
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange/portrangetest"
 )
 
@@ -169,7 +168,7 @@ func TestLargeNodesHoldUpNothing(t *testing.T) {
 	l.lead()
 	l.eventually(func(v state.View) string {
 		for _, n := range v.Nodes() {
-			isFull, isSetAside := n.ID == "n0", !oversize.WhySetAside(v, n).Empty()
+			isFull, isSetAside := n.ID == "n0", !state.WhySetAside(v, n).Empty()
 			if isSetAside != isFull || (len(n.Records) == 0 && !isFull) {
 				return fmt.Sprintf("%s has %d records, and is set aside: %t", n.ID, len(n.Records), isSetAside)
 			}

@@ -9,9 +9,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
@@ -27,7 +26,7 @@ type revisionInfo struct {
 	own            bool                       // in a network of its node, whose engine opens the host-mode ports
 	volumeDrivers  []string                   // except the engine's own
 	volumes        []string                   // with data on the node's own disk, as the spec names them
-	data           *placement.Spec            // set by the board
+	data           *locality.Spec             // set by the board
 	mounts         []mount.Mount              // those that are cluster volumes
 	clusterVolumes *clusterVolumes            // the board's cluster volumes
 	logDriver      string                     // the swarm's default if the spec has none
@@ -35,10 +34,10 @@ type revisionInfo struct {
 	bindRule       bindRule
 	spread         []string // keys of labels, outermost first
 	platforms      []swarm.Platform
-	limits         []state.Limit             // those that its tasks have
-	gaps           []enginegap.MissingOption // those that exclude a node
-	gVisor         bool                      // its tasks must run in gVisor
-	mayBeIgnored   bool                      // it has options that some engines ignore
+	limits         []state.Limit         // those that its tasks have
+	gaps           []state.MissingOption // those that exclude a node
+	gVisor         bool                  // its tasks must run in gVisor
+	mayBeIgnored   bool                  // it has options that some engines ignore
 	maxReplicas    uint64
 	filters        []int  // of the pipeline, those that apply to it
 	changing       []int  // those of them whose result changes when a node gets tasks
@@ -55,7 +54,7 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 		i.generic = genericNeeds(res.GenericResources)
 	}
 	i.limits = state.LimitsOf(r.Spec.Resources)
-	i.gaps = enginegap.OptionsNeeded(r.Spec.ContainerSpec)
+	i.gaps = state.OptionsNeeded(r.Spec.ContainerSpec)
 	i.gVisor = state.WantsGVisor(&r.Spec)
 	i.mayBeIgnored = ignores(&gVisorNode, r.Spec)
 	if r.Endpoint != nil {

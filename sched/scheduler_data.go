@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -56,7 +56,7 @@ func (s *scheduler) placeEach(r *revisionInfo, tasks []queued, place func(*revis
 // followOwn places a task by its volume sets and paths, or lets it wait for them. It returns false if none of them ties
 // the task to a node.
 func (s *scheduler) followOwn(r *revisionInfo, t *taskInfo) bool {
-	return slices.ContainsFunc(s.b.data.Ties(r.data, t.Task), func(tie placement.Tie) bool {
+	return slices.ContainsFunc(s.b.data.Ties(r.data, t.Task), func(tie locality.Tie) bool {
 		return !tie.Named && s.follow(tie, r, t, nil)
 	})
 }
@@ -83,7 +83,7 @@ func (s *scheduler) followNamed(r *revisionInfo, t *taskInfo) bool {
 
 // follow assigns a task to the best node of a tie, or lets it wait for one. It returns false if the tie is loose, or
 // the task has waited long enough.
-func (s *scheduler) follow(tie placement.Tie, r *revisionInfo, t *taskInfo, sharers []placement.Sharer) bool {
+func (s *scheduler) follow(tie locality.Tie, r *revisionInfo, t *taskInfo, sharers []locality.Sharer) bool {
 	b := s.b
 	j := newExplainingRun(r, b.now)
 	j.lenient = !tie.Loose // there is no better node to wait for
@@ -114,7 +114,7 @@ func (s *scheduler) follow(tie placement.Tie, r *revisionInfo, t *taskInfo, shar
 }
 
 // whyPlacesRefuse returns the status of a task whose data is on nodes that cannot run it. n is the first of them.
-func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []placement.Place) reason.Message {
+func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []locality.Place) reason.Message {
 	at := places[0]
 	if len(places) > 1 {
 		return reason.Sprintf("waits for one of the %d nodes that have its volume %s: %s", len(places), at.Volume,
@@ -144,7 +144,7 @@ func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []placement.Place) reaso
 // placeWithSharers chooses a node for a task whose shared data does not exist yet, or that has waited for it long
 // enough: the node where a sharer runs, or otherwise one that can run most of the waiting sharers. If it chooses none,
 // the task can run anywhere.
-func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []placement.Sharer) nodeChoice {
+func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []locality.Sharer) nodeChoice {
 	j := newFilterRun(r, s.b.now)
 	for _, o := range sharers {
 		for _, t := range s.b.liveTasks(o.Spec.ServiceID) {
@@ -156,7 +156,7 @@ func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []placement.Sharer
 	waitingSharers := s.room.waitingSharers(sharers)
 	if coming := s.room.comingSharers(r); len(coming) > 0 {
 		suitable := slices.DeleteFunc(slices.Clone(s.classes.nodes), func(n *nodeInfo) bool {
-			return slices.ContainsFunc(coming, func(o placement.Sharer) bool { return !o.Spec.Allows(n.node) })
+			return slices.ContainsFunc(coming, func(o locality.Sharer) bool { return !o.Spec.Allows(n.node) })
 		})
 		if at := s.room.mostRoom(j, suitable, waitingSharers); at.node != nil {
 			return at
@@ -179,7 +179,7 @@ func (s *scheduler) assignAll(at nodeChoice, t *taskInfo, r *revisionInfo) {
 // regroup evicts a task's sharers from their node if that has no room for the task, and another node can run them all.
 // That is possible as long as none has started: a stack's services are created one after another, and the first is
 // placed before the others exist. It reports whether they were evicted. Then all are placed together in the next pass.
-func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at placement.Place, sharers []placement.Sharer) bool {
+func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at locality.Place, sharers []locality.Sharer) bool {
 	var all, leave []*taskInfo
 	for _, o := range sharers {
 		for _, t := range s.b.liveTasks(o.Spec.ServiceID) {

@@ -7,14 +7,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not
 // mount, but has to run beside, because other services link them to its own. Those services may not exist yet. Its
 // name lacks state.LabelPrefix, and stored services have it that way.
-const LabelLinkedVolumes = placement.LabelLinkedVolumes
+const LabelLinkedVolumes = locality.LabelLinkedVolumes
 
 // SharedVolume is a volume on a node's own disk that several services mount.
 type SharedVolume struct {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	placement "github.com/meshswarm/meshswarm/sched/locality"
+	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -15,10 +15,10 @@ import (
 // never been changed, is pinned to a node, and writes to every volume that this node lacks. Others wait for the data,
 // and so does a service with state.SharesVolumes.
 func SeparateVolumes(v state.View, s *state.Service) (names []string) {
-	return placement.SeparateVolumes(v, s, placementRules{})
+	return locality.SeparateVolumes(v, s, placementRules{})
 }
 
-// placementRules implements placement.Rules.
+// placementRules implements locality.Rules.
 type placementRules struct{}
 
 func (placementRules) Live(t *state.Task) bool { return live(t) }

@@ -27,8 +27,8 @@
 //	swarm-node.key.next only while an identity is replaced: see Identity.Save
 //
 // A joining node checks the CA's certificate against the digest in its token, and only then sends the token to get its
-// own certificate (agent/rpc/join.go, agent/manager/dispatch/joiner.go). It opens a session with the leader, and learns its
-// mesh peers from its assignments. After a restart it needs only its disk.
+// own certificate (agent/rpc/join.go, agent/manager/dispatch/joiner.go). It opens a session with the leader, and learns
+// its mesh peers from its assignments. After a restart it needs only its disk.
 //
 // Everything is safe for concurrent use. Nothing here runs, listens or dials, and the package does not know the store:
 // whether a node is still a member is checked by whoever accepts its connection. DESIGN.md describes joins, renewals,

@@ -12,7 +12,7 @@ import (
 	"os"
 	"strings"
 
-	glob "github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 var (
@@ -174,7 +174,7 @@ func openKey(data, unlock []byte) ([]byte, error) {
 // removeTempKeys removes the temporary key files of a write that crashed (package durable): an unsealed copy must not
 // stay beside a sealed one.
 func removeTempKeys(dir string) error {
-	left, err := glob.Glob(dir, "."+keyFile+"*")
+	left, err := filesystem.Glob(dir, "."+keyFile+"*")
 	if err != nil {
 		return err
 	}

@@ -78,8 +78,8 @@ func NeedsSubpath(m mount.Mount) bool {
 	return m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" && !CanBindSubpath(m)
 }
 
-// CanBindSubpath reports whether a bind mount can stand in for the subpath of a mount. That is so for a single file of a
-// project. A task could replace a directory with a link, which the engine would follow on the node.
+// CanBindSubpath reports whether a bind mount can stand in for the subpath of a mount. That is so for a single file of
+// a project. A task could replace a directory with a link, which the engine would follow on the node.
 func CanBindSubpath(m mount.Mount) bool {
 	return IsSeededFile(m) && path.Dir(m.VolumeOptions.Subpath) == "."
 }

@@ -14,7 +14,7 @@ type MachineRule struct {
 	// ClosedFrom is the first SpecVersion whose tasks need an entry that opens their machine, or 0. The tasks that an
 	// update replaces cannot have the new entry, so they keep their ports until they end.
 	ClosedFrom uint64 `json:"ClosedFrom,omitempty"`
-	// Approved has those results of egresslist.MachineEntries that an admin has deployed. Only they open a machine.
+	// Approved has those results of egress.MachineEntries that an admin has deployed. Only they open a machine.
 	// The leader cannot refuse the others, because it does not know all addresses and names of the machines.
 	Approved []string `json:"Approved,omitempty"`
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // LabelProjectBinds is a JSON list of the sources of a service's bind mounts that are paths of its Compose project,
@@ -125,7 +125,7 @@ func bindKind(spec *swarm.ServiceSpec, d Data, paths []DataPath) DataKind {
 		return ""
 	case isShared:
 		return DataShared
-	case !d.ReadOnly && database.KeepsFilesAt(spec.TaskTemplate.ContainerSpec.Image, d.Target):
+	case !d.ReadOnly && dbimage.KeepsFilesAt(spec.TaskTemplate.ContainerSpec.Image, d.Target):
 		return DataDatabase
 	case isCreated || slices.Contains(ProjectBinds(spec.Labels), d.Path):
 		return DataProject

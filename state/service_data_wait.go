@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // This file says how long a task waits for the data that DataOf finds in unnamed volumes and directories. Placement,
@@ -37,7 +37,7 @@ func WaitForUnnamed(spec *swarm.ServiceSpec) (wait time.Duration, limited bool) 
 	}
 
 	c := spec.TaskTemplate.ContainerSpec
-	if !RunsOnce(s) || (c != nil && database.IsCache(c.Image)) {
+	if !RunsOnce(s) || (c != nil && dbimage.IsCache(c.Image)) {
 		return UnnamedWait, true
 	}
 	return 0, false
@@ -70,7 +70,7 @@ func (p DataPath) IsUnreported(spec *swarm.ServiceSpec, n *Node) bool {
 	}
 
 	wasNew := n.Down.Before(time.Unix(p.Created, 0).Add(firstLook))
-	return wasNew && database.KeepsFilesAt(spec.TaskTemplate.ContainerSpec.Image, p.Path)
+	return wasNew && dbimage.KeepsFilesAt(spec.TaskTemplate.ContainerSpec.Image, p.Path)
 }
 
 // AwaitsFirstLook reports whether p is a kept volume of a service that is so new that its node may not have reported

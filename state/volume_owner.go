@@ -13,8 +13,8 @@ import (
 
 // Labels of volumes.
 const (
-	// LabelVolumeID is a random text that tells a volume from earlier and later ones with its name. Stored volumes of 0.5 or
-	// older lack it.
+	// LabelVolumeID is a random text that tells a volume from earlier and later ones with its name. Stored volumes of
+	// 0.5 or older lack it.
 	LabelVolumeID = "meshswarm.volume-id"
 	// LabelFilled is on a volume whose files came from elsewhere: from another node, a snapshot or an archive.
 	LabelFilled = "meshswarm.filled"
@@ -26,14 +26,14 @@ const (
 
 // The actions of a VolumeRequest.
 const (
-	// VolumesListStack returns the volumes with the label of VolumeRequest.Stack. Their UsedBy has only containers that are neither
-	// tasks nor the node's helpers.
+	// VolumesListStack returns the volumes with the label of VolumeRequest.Stack. Their UsedBy has only containers that
+	// are neither tasks nor the node's helpers.
 	VolumesListStack = "list-stack"
-	// VolumesDiscard removes the volume with the request's Name, Stack and ID, if it still exists. The answer's Users are the
-	// tasks and helpers that have yet to let go of it.
+	// VolumesDiscard removes the volume with the request's Name, Stack and ID, if it still exists. The answer's Users
+	// are the tasks and helpers that have yet to let go of it.
 	VolumesDiscard = "discard"
-	// VolumesDropUnchanged is Discard for the volume of a project's path. It stays unless it is empty, or has only unchanged
-	// files that git tracks.
+	// VolumesDropUnchanged is Discard for the volume of a project's path. It stays unless it is empty, or has only
+	// unchanged files that git tracks.
 	VolumesDropUnchanged = "drop-unchanged"
 )
 
@@ -75,8 +75,8 @@ func IsDiscarded(n *Node, v Volume) bool {
 	return slices.ContainsFunc(n.Discards, func(d Discard) bool { return IsSameVolume(d, v) })
 }
 
-// HideDiscarded removes the discarded volumes from what a node has reported, so that no task follows them. It replaces the
-// node's lists instead of changing them.
+// HideDiscarded removes the discarded volumes from what a node has reported, so that no task follows them. It replaces
+// the node's lists instead of changing them.
 func HideDiscarded(n *Node) {
 	if len(n.Discards) == 0 {
 		return
@@ -92,7 +92,8 @@ func HideDiscarded(n *Node) {
 	}
 }
 
-// SettleDiscards is Hide for a fresh report. It first forgets the discards that are done, and that the report no longer lists.
+// SettleDiscards is Hide for a fresh report. It first forgets the discards that are done, and that the report no longer
+// lists.
 func SettleDiscards(n *Node) {
 	if len(n.Discards) == 0 {
 		return

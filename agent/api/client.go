@@ -14,7 +14,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -107,7 +107,7 @@ func (c Client) do(ctx context.Context, method, path string, body io.Reader) (*h
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set("User-Agent", "meshswarm "+egresslist.UserAgentToken)
+	request.Header.Set("User-Agent", "meshswarm "+egress.UserAgentToken)
 	if method == http.MethodPut {
 		request.Header.Set("Content-Type", "application/octet-stream")
 	} else if request.ContentLength > 0 {

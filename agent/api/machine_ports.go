@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // maxPortsInText limits the ports that a message names.
@@ -66,10 +66,10 @@ func (l LostPorts) Refusal() string {
 // MachineRemedy says how a user opens its machine to a service. A stack's next deploy would undo an update by hand.
 func MachineRemedy(spec *swarm.ServiceSpec, isDeployer bool) string {
 	if spec.Labels[state.LabelStack] == "" {
-		return fmt.Sprintf("run `meshswarm service update --host-add %s %s`", egresslist.MachineHost, spec.Name)
+		return fmt.Sprintf("run `meshswarm service update --host-add %s %s`", egress.MachineHost, spec.Name)
 	}
 
-	remedy := "add `" + egresslist.MachineLine + "` to the service"
+	remedy := "add `" + egress.MachineLine + "` to the service"
 	if isDeployer {
 		remedy += " and let an admin deploy it once"
 	}

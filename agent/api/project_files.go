@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // MaxProjectFiles is how many files one call of ReadProjectFiles may ask for.
@@ -14,15 +14,15 @@ const MaxProjectFiles = 50_000
 
 // ProjectFiles lists the files in a version of a project path, which is a secret with this ID. The status is 404 if
 // the secret is gone, or if no node has the image with its files.
-func (c Client) ProjectFiles(ctx context.Context, secret string) (checkout.Files, error) {
-	return Get[checkout.Files](ctx, c, Path(PathSecretFiles, secret))
+func (c Client) ProjectFiles(ctx context.Context, secret string) (projectfiles.Files, error) {
+	return Get[projectfiles.Files](ctx, c, Path(PathSecretFiles, secret))
 }
 
 // ReadProjectFiles returns some of those files as a tar archive. The caller closes it.
 func (c Client) ReadProjectFiles(ctx context.Context, secret string, names []string) (io.ReadCloser, error) {
 	short := make([]string, len(names))
 	for i, name := range names {
-		short[i] = checkout.ShortName(name)
+		short[i] = projectfiles.ShortName(name)
 	}
 	return c.Open(ctx, http.MethodPost, Path(PathSecretFiles, secret), []byte(`"`+strings.Join(short, " ")+`"`))
 }

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
@@ -31,19 +31,19 @@ var engineStreams = regexp.MustCompile(`^(PUT /containers/.+/archive|POST /conta
 
 // isArchive reports whether a request uploads files to a volume or a task. Only the disk limits those.
 func (r *route) isArchive() bool {
-	return r.path == ownapi.PathNodeImport || (r.path == ownapi.PathTask && r.method == http.MethodPut)
+	return r.path == api.PathNodeImport || (r.path == api.PathTask && r.method == http.MethodPut)
 }
 
 // isStream reports whether the body of a request is passed on as it arrives. A binary has its own limit.
 func (r *route) isStream(request *http.Request) bool {
 	_, path := splitVersion(request.URL.Path)
-	return r.isArchive() || r.path == ownapi.PathNodeProgram || engineStreams.MatchString(request.Method+" "+path)
+	return r.isArchive() || r.path == api.PathNodeProgram || engineStreams.MatchString(request.Method+" "+path)
 }
 
 // takesContent reports whether the body is the content of a secret or config, which nothing decodes.
 func (r *route) takesContent() bool {
 	switch r.path {
-	case ownapi.PathRotateSecret, ownapi.PathRotateConfig, ownapi.PathCompareSecret, ownapi.PathRotated:
+	case api.PathRotateSecret, api.PathRotateConfig, api.PathCompareSecret, api.PathRotated:
 		return true
 	}
 	return false
@@ -51,8 +51,8 @@ func (r *route) takesContent() bool {
 
 // maxBody returns the limit for a body that is no stream.
 func (r *route) maxBody() int64 {
-	if r.path == ownapi.PathSubmitDeploy {
-		return ownapi.MaxDeployRequest
+	if r.path == api.PathSubmitDeploy {
+		return api.MaxDeployRequest
 	}
 	return maxBody
 }

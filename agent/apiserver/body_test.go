@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -44,8 +44,8 @@ func TestListOfEmptyObjectsIsCheap(t *testing.T) {
 func TestEveryRouteLimitsItsBody(t *testing.T) {
 	s, c := start(t, Config{Node: managerNode(newFakeCluster(t))})
 	streams := []string{
-		"PUT " + ownapi.PathNodeImport, "PUT " + ownapi.PathTask,
-		"GET " + ownapi.PathNodeProgram, "PUT " + ownapi.PathNodeProgram, "DELETE " + ownapi.PathNodeProgram,
+		"PUT " + api.PathNodeImport, "PUT " + api.PathTask,
+		"GET " + api.PathNodeProgram, "PUT " + api.PathNodeProgram, "DELETE " + api.PathNodeProgram,
 	}
 	routes := slices.Clone(s.routes)
 	for _, path := range []string{"/auth", "/commit", "/containers/x/exec", "/exec/x/start", "/containers/x/update"} {
@@ -53,7 +53,7 @@ func TestEveryRouteLimitsItsBody(t *testing.T) {
 	}
 
 	variable := regexp.MustCompile(`\{.*?\}`)
-	tooMany := map[int64]string{maxBody: emptyMounts(1 << 16), ownapi.MaxDeployRequest: emptyMounts(1 << 18)}
+	tooMany := map[int64]string{maxBody: emptyMounts(1 << 16), api.MaxDeployRequest: emptyMounts(1 << 18)}
 	for _, rt := range routes {
 		if slices.Contains(streams, rt.method+" "+rt.path) {
 			continue
@@ -119,14 +119,14 @@ func TestHonestLargeRequestsAreAdmitted(t *testing.T) {
 		Env:    slices.Repeat([]string{"A=1"}, 600),
 		Mounts: slices.Repeat([]mount.Mount{{Type: "volume", Source: "data", Target: "/data"}}, 30),
 	}
-	deploy := ownapi.DeployRequest{Services: slices.Repeat([]state.DeployedService{service}, 500)}
+	deploy := api.DeployRequest{Services: slices.Repeat([]state.DeployedService{service}, 500)}
 	deploy.Services[0].Spec = ranges
 
 	for path, request := range map[string]any{
-		"/services/create":      ranges,
-		ownapi.PathSubmitDeploy: deploy,
-		"/configs/create":       swarm.ConfigSpec{Data: make([]byte, 1000<<10)},
-		ownapi.PathRotateConfig: make([]int, 500_000),
+		"/services/create":   ranges,
+		api.PathSubmitDeploy: deploy,
+		"/configs/create":    swarm.ConfigSpec{Data: make([]byte, 1000<<10)},
+		api.PathRotateConfig: make([]int, 500_000),
 	} {
 		body, _ := json.Marshal(request)
 		r, room := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(string(body))), newBodyRoom()

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile/keyfiletest"
-	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 func contextOf(t *testing.T, files ...string) io.Reader {
@@ -68,7 +68,7 @@ func TestBuildContextIsFiltered(t *testing.T) {
 		{"one before the stages", "", "u:pw@p.test", []string{"Dockerfile=ARG http_proxy\nFROM a"}, `{"stream":"got`},
 	} {
 		r := httptest.NewRequest(http.MethodPost, "/build?"+c.query, contextOf(t, c.files...))
-		_, withLogin := addProxyArgs(r, buildproxy.NewBuildProxy(&httpproxy.Config{HTTPSProxy: c.proxy}))
+		_, withLogin := addProxyArgs(r, proxyenv.NewBuildProxy(&httpproxy.Config{HTTPSProxy: c.proxy}))
 		check := func(dockerfile []byte) error { return refuseDeclared(dockerfile, withLogin) }
 
 		w := httptest.NewRecorder()

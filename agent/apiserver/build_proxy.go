@@ -13,19 +13,19 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 
-	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 // proxiedBuilder is a StackBuilder that knows the node's HTTP proxy.
 type proxiedBuilder interface {
 	// ProxyForEngine returns the proxy that builds on the node's engine have to get as arguments. That is none for the
 	// built-in engine, which adds it by itself.
-	ProxyForEngine() buildproxy.BuildProxy
+	ProxyForEngine() proxyenv.BuildProxy
 }
 
 // addProxyArgs adds a proxy to the arguments of a request for a build, as the docker command does with the one in its
 // configuration. It returns a note for the build's user, or "", and the added arguments that have a password.
-func addProxyArgs(r *http.Request, proxy buildproxy.BuildProxy) (note string, withLogin []string) {
+func addProxyArgs(r *http.Request, proxy proxyenv.BuildProxy) (note string, withLogin []string) {
 	query := r.URL.Query()
 	var args map[string]*string // nil: the client has no value for it
 	if err := json.Unmarshal([]byte(cmp.Or(query.Get("buildargs"), "null")), &args); err != nil {
@@ -37,7 +37,7 @@ func addProxyArgs(r *http.Request, proxy buildproxy.BuildProxy) (note string, wi
 			given[name] = *value
 		}
 	}
-	variables, note := proxy.Variables(buildproxy.Build{Args: given, ExtraHosts: query["extrahosts"]})
+	variables, note := proxy.Variables(proxyenv.Build{Args: given, ExtraHosts: query["extrahosts"]})
 	isQuiet := httputils.BoolValue(&http.Request{Form: query}, "q") // it prints only the image's ID
 	if isQuiet || query.Get("networkmode") == "none" {
 		note = ""

@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 func TestAddProxyArgs(t *testing.T) {
-	proxy := buildproxy.NewBuildProxy(&httpproxy.Config{HTTPProxy: "p.test", NoProxy: "*"})
+	proxy := proxyenv.NewBuildProxy(&httpproxy.Config{HTTPProxy: "p.test", NoProxy: "*"})
 	for given, want := range map[string]string{
 		"": `{"HTTP_PROXY":"p.test","NO_PROXY":"*","http_proxy":"p.test","no_proxy":"*"}`,
 
@@ -33,7 +33,7 @@ func TestAddProxyArgs(t *testing.T) {
 
 // Docker and Podman know nothing of the node's proxy, so the node says why their steps lack it.
 func TestNoteOnLoopbackProxy(t *testing.T) {
-	proxy := buildproxy.NewBuildProxy(&httpproxy.Config{HTTPSProxy: "http://127.0.0.1:3128"})
+	proxy := proxyenv.NewBuildProxy(&httpproxy.Config{HTTPSProxy: "http://127.0.0.1:3128"})
 	for query, wantsNote := range map[string]bool{"t=web": true, "q=0": true, "q=1": false, "networkmode=none": false} {
 		note, _ := addProxyArgs(httptest.NewRequest("POST", "/build?"+query, nil), proxy)
 		if strings.Contains(note, "loopback") != wantsNote {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestLargeBodiesOfDeployersTakeTurns(t *testing.T) {
@@ -14,9 +14,9 @@ func TestLargeBodiesOfDeployersTakeTurns(t *testing.T) {
 		length, limit int64
 		waits         bool
 	}{
-		"an ordinary deploy":         {maxBody, ownapi.MaxDeployRequest, false},
-		"a large deploy":             {maxBody + 1, ownapi.MaxDeployRequest, true},
-		"a deploy of unknown length": {-1, ownapi.MaxDeployRequest, true},
+		"an ordinary deploy":         {maxBody, api.MaxDeployRequest, false},
+		"a large deploy":             {maxBody + 1, api.MaxDeployRequest, true},
+		"a deploy of unknown length": {-1, api.MaxDeployRequest, true},
 		"another request":            {-1, maxBody, false},
 	} {
 		got := p.semaphoresFor(&http.Request{ContentLength: c.length}, c.limit, ofUser)

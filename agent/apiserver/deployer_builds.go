@@ -20,11 +20,11 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // deployerBuildParams are the options that a deployer's build may have. The built-in builder ignores cachefrom.
@@ -53,7 +53,7 @@ func (s *Server) buildForDeployer(
 		return err
 	}
 	if scope.ConfinementOf(v, stack).PublicOnly {
-		query.Set("egress", egresslist.Public)
+		query.Set("egress", egress.Public)
 	}
 	if err := approveBuildHosts(v, stack, query); err != nil {
 		return err
@@ -82,10 +82,10 @@ func (s *Server) buildForDeployer(
 // approveBuildHosts tells the builder which of a deployer's extra hosts may open the machine's ports.
 func approveBuildHosts(v state.View, stack string, query url.Values) error {
 	approved := scope.ApprovedHosts(v, stack, query["extrahosts"])
-	asksForMachine := slices.Contains(egresslist.HostAddresses(query["extrahosts"]), egresslist.HostGateway)
-	if asksForMachine && !slices.Contains(approved, egresslist.HostGateway) {
+	asksForMachine := slices.Contains(egress.HostAddresses(query["extrahosts"]), egress.HostGateway)
+	if asksForMachine && !slices.Contains(approved, egress.HostGateway) {
 		return apierr.Forbidden("build.extra_hosts: access to the node's machine needs an admin, who has to deploy "+
-			"a service of stack %s with `%s` once", stack, egresslist.MachineLine)
+			"a service of stack %s with `%s` once", stack, egress.MachineLine)
 	}
 
 	query["approvedhosts"] = approved
@@ -130,9 +130,9 @@ func checkDeployerBuild(scope *state.Scope, query url.Values) (stack string, _ e
 	if len(tags) == 0 {
 		return "", apierr.Forbidden("a deployer's image needs a name in its stack: use `meshswarm build --tag`")
 	}
-	stack = stackimage.StackOf(tags[0])
+	stack = imagename.StackOf(tags[0])
 	for _, tag := range tags {
-		if !scope.HasStack(stack) || stackimage.StackOf(tag) != stack {
+		if !scope.HasStack(stack) || imagename.StackOf(tag) != stack {
 			return "", outsideOfStack(tag)
 		}
 	}
@@ -186,8 +186,8 @@ func (s *Server) loadFiles(ctx context.Context, r *http.Request) error {
 		fromCopy.Close()
 		answered <- err
 	}()
-	refusal := checkout.Copy(toEngine, r.Body, swarmID, func(name string) error {
-		if !scopeOf(r).HasStack(stackimage.StackOf(name)) || strings.Contains(name, "@") {
+	refusal := projectfiles.Copy(toEngine, r.Body, swarmID, func(name string) error {
+		if !scopeOf(r).HasStack(imagename.StackOf(name)) || strings.Contains(name, "@") {
 			return outsideOfStack(name)
 		}
 		return nil
@@ -195,7 +195,7 @@ func (s *Server) loadFiles(ctx context.Context, r *http.Request) error {
 	toEngine.CloseWithError(refusal)
 	failure := <-answered
 	switch {
-	case errors.Is(refusal, checkout.ErrOtherImage):
+	case errors.Is(refusal, projectfiles.ErrOtherImage):
 		return apierr.Forbidden("loading images is for admins: build the image, or push it to a registry")
 	case refusal != nil && !errors.Is(refusal, io.ErrClosedPipe):
 		return refusal
@@ -214,7 +214,7 @@ func (e *engine) load(ctx context.Context, version string, archive io.Reader) er
 		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxBody)) // a part of the message is enough
 		return &engineError{code: resp.StatusCode, body: body}
 	}
-	return image.ReadMessages(resp.Body, nil)
+	return imagecopy.ReadMessages(resp.Body, nil)
 }
 
 // StackBuilder is the built-in engine that builds for deployers. The finished images end up in the node's engine.

@@ -10,9 +10,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // withImage returns the spec of a service in a stack.
@@ -54,8 +54,8 @@ func (s imageSwarm) send(t *testing.T, request string, body any, login string) s
 	return fmt.Sprint(code, " ", answer)
 }
 
-func deployWithLogin(spec swarm.ServiceSpec, login string) ownapi.DeployRequest {
-	return ownapi.DeployRequest{
+func deployWithLogin(spec swarm.ServiceSpec, login string) api.DeployRequest {
+	return api.DeployRequest{
 		Services: []state.DeployedService{{Spec: spec}}, Listed: []state.ListedService{{Name: spec.Name, Login: login}},
 	}
 }
@@ -76,7 +76,7 @@ func TestDeployerNamesImages(t *testing.T) {
 		},
 		"deploy": func(stack, image, login string) string {
 			request := deployWithLogin(withImage(stack, "web", image), login)
-			return s.send(t, "POST "+ownapi.Path(ownapi.PathSubmitDeploy, stack), request, "")
+			return s.send(t, "POST "+api.Path(api.PathSubmitDeploy, stack), request, "")
 		},
 	}
 	stacks := 0
@@ -151,7 +151,7 @@ func TestDeployerNamesFiles(t *testing.T) {
 			spec := swarm.SecretSpec{Data: fmt.Appendf(nil, `{"image":%q}`, image)}
 			spec.Name, spec.Labels = fmt.Sprint("shop_files", secrets), map[string]string{state.LabelStack: "shop"}
 			if labelled {
-				spec.Labels[checkout.LabelImage], spec.Data = image, []byte("x")
+				spec.Labels[projectfiles.LabelImage], spec.Data = image, []byte("x")
 			}
 			if refusal := s.send(t, "POST /secrets/create", spec, ""); allowed != (refusal == "") {
 				t.Errorf("%s, labelled %t: %q", image, labelled, refusal)
@@ -164,9 +164,9 @@ func TestDeployerKeepsLoginsInTheirRegistry(t *testing.T) {
 	t.Parallel()
 	s := newImageSwarm(t)
 	s.adminCreates(t, withImage("shop", "web", "reg.example/private:1"), authHeader("right"))
-	update := func(api, image, options, login string) string {
+	update := func(own, image, options, login string) string {
 		version := s.cluster.store.View().ServiceByName("shop_web").Version.Index
-		request := fmt.Sprintf("POST %s/services/shop_web/update?version=%d%s", api, version, options)
+		request := fmt.Sprintf("POST %s/services/shop_web/update?version=%d%s", own, version, options)
 		return s.send(t, request, withImage("shop", "web", image), login)
 	}
 	elsewhere := "other.example/web:1@" + idOf("7")
@@ -179,7 +179,7 @@ func TestDeployerKeepsLoginsInTheirRegistry(t *testing.T) {
 	refused("an update", update("", elsewhere, "", ""))
 	refused("an update that the manager resolves", update("/v1.29", "other.example/web:1", "", ""))
 	request := deployWithLogin(withImage("shop", "web", elsewhere), "")
-	refused("a deploy", s.send(t, "POST "+ownapi.Path(ownapi.PathSubmitDeploy, "shop"), request, ""))
+	refused("a deploy", s.send(t, "POST "+api.Path(api.PathSubmitDeploy, "shop"), request, ""))
 	if got := s.changed(); got != "" {
 		t.Errorf("the other registry has got a %s", got)
 	}

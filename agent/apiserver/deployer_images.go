@@ -14,12 +14,12 @@ import (
 	dockerimage "github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/registry"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // deployerImageRules are the rules for builds and images. No request of a deployer reaches the node's engine as it is.
@@ -31,10 +31,10 @@ func deployerImageRules() map[string]deployerRule {
 		},
 		"POST /auth": {serve: (*Server).checkDeployersLogin},
 
-		"GET " + ownapi.PathKnownTag:    {params: ownapi.ParamImage, serve: (*Server).knownTag},
-		"POST " + ownapi.PathPlanBuild:  {serve: (*Server).planBuild},
-		"POST " + ownapi.PathBaseImages: {serve: (*Server).provideBases},
-		"POST " + ownapi.PathTagBuild:   {serve: (*Server).tagBuild},
+		"GET " + api.PathKnownTag:    {params: api.ParamImage, serve: (*Server).knownTag},
+		"POST " + api.PathPlanBuild:  {serve: (*Server).planBuild},
+		"POST " + api.PathBaseImages: {serve: (*Server).provideBases},
+		"POST " + api.PathTagBuild:   {serve: (*Server).tagBuild},
 
 		"POST /images/load":                {params: "quiet", serve: (*Server).loadForDeployer, streams: true},
 		"GET /images/json":                 {params: "all filters", serve: (*Server).listForDeployer},
@@ -47,7 +47,7 @@ func deployerImageRules() map[string]deployerRule {
 func (s *Server) recordingBuildForDeployer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
-	if r.URL.Query().Has("buildid") && !slices.Equal(r.URL.Query()["buildid"], []string{ownapi.BuildOfDeploy}) {
+	if r.URL.Query().Has("buildid") && !slices.Equal(r.URL.Query()["buildid"], []string{api.BuildOfDeploy}) {
 		return forAdmins(callerOf(r), "the parameter buildid")
 	}
 	return s.recordingBuild(s.buildForDeployer)(ctx, w, r, vars)
@@ -56,7 +56,7 @@ func (s *Server) recordingBuildForDeployer(
 // visibleNames returns those of an image's names that a deployer may see.
 func visibleNames(scope *state.Scope, names []string) []string {
 	return slices.DeleteFunc(append([]string{}, names...), func(name string) bool {
-		return !scope.HasStack(stackimage.StackOf(name)) && !stackimage.IsShared(name)
+		return !scope.HasStack(imagename.StackOf(name)) && !imagename.IsShared(name)
 	})
 }
 
@@ -100,7 +100,7 @@ func (s *Server) findImage(ctx context.Context, name string) (i dockerimage.Insp
 	if _, err := reference.ParseAnyReference(name); err != nil {
 		return i, noSuchImage(name)
 	}
-	found, use, err := image.Lookup(ctx, s.cfg.Engine, name)
+	found, use, err := imagecopy.Lookup(ctx, s.cfg.Engine, name)
 	if err != nil {
 		return i, err
 	}
@@ -114,7 +114,7 @@ func (s *Server) findImage(ctx context.Context, name string) (i dockerimage.Insp
 func (s *Server) findOwn(
 	ctx context.Context, name string, wanted func(name string) bool,
 ) (dockerimage.InspectResponse, error) {
-	if !wanted(name) && image.DigestOf(name) != name {
+	if !wanted(name) && imagecopy.DigestOf(name) != name {
 		return dockerimage.InspectResponse{}, noSuchImage(name)
 	}
 	i, err := s.findImage(ctx, name)
@@ -135,11 +135,11 @@ func (s *Server) findVisible(
 		}
 		// A tag that a service has pinned to a digest means that image, even if this node has another with the tag.
 		i := slices.IndexFunc(used, func(pinned string) bool { return strings.HasPrefix(pinned, name+"@") })
-		if i >= 0 && !stackimage.IsReserved(name) {
+		if i >= 0 && !imagename.IsReserved(name) {
 			return s.findImage(ctx, used[i])
 		}
 	}
-	if shared, err := stackimage.Shared(name); err == nil && image.DigestOf(name) == "" {
+	if shared, err := imagename.Shared(name); err == nil && imagecopy.DigestOf(name) == "" {
 		name = shared
 	}
 	return s.findOwn(ctx, name, func(name string) bool { return len(visibleNames(scope, []string{name})) > 0 })
@@ -171,11 +171,11 @@ func (s *Server) tagForDeployer(
 	if tag := r.URL.Query().Get("tag"); tag != "" {
 		target += ":" + tag
 	}
-	stack := stackimage.StackOf(target)
-	if !scopeOf(r).HasStack(stack) || image.DigestOf(target) != "" {
+	stack := imagename.StackOf(target)
+	if !scopeOf(r).HasStack(stack) || imagecopy.DigestOf(target) != "" {
 		return outsideOfStack(target)
 	}
-	source, err := s.findOwn(ctx, vars["name"], func(name string) bool { return stackimage.StackOf(name) == stack })
+	source, err := s.findOwn(ctx, vars["name"], func(name string) bool { return imagename.StackOf(name) == stack })
 	if err != nil {
 		return err
 	}
@@ -207,14 +207,14 @@ func (s *Server) resolveInStacks(
 	if err != nil {
 		return none, apierr.Invalid("%.300q is not the name of an image: %w", name, err)
 	}
-	if stackimage.IsReserved(name) {
-		if !inScope(stackimage.StackOf(name)) && !stackimage.IsShared(name) {
+	if imagename.IsReserved(name) {
+		if !inScope(imagename.StackOf(name)) && !imagename.IsShared(name) {
 			return none, noSuchImage(name)
 		}
-		return s.describeByTag(ctx, name, image.DigestOf(name))
+		return s.describeByTag(ctx, name, imagecopy.DigestOf(name))
 	}
 	shared, sharedErr := s.describeShared(ctx, name)
-	if sharedErr == nil && image.DigestOf(name) != "" {
+	if sharedErr == nil && imagecopy.DigestOf(name) != "" {
 		return shared, nil
 	}
 	timeout := registryTimeout
@@ -232,7 +232,7 @@ func (s *Server) resolveInStacks(
 	}
 	m, _ := s.cfg.Member()
 	a := s.askWithLogins(ctx, m.AskRegistry, "", reference.FamiliarString(named), auth, stored)
-	switch wanted := image.DigestOf(name); {
+	switch wanted := imagecopy.DigestOf(name); {
 	case a.err == nil && wanted != "" && a.found.Descriptor.Digest.String() != wanted:
 		return none, noSuchImage(name)
 	case a.err == nil:
@@ -249,11 +249,11 @@ func (s *Server) resolveInStacks(
 // describeShared describes the image that an admin has shared under a name.
 func (s *Server) describeShared(ctx context.Context, name string) (registry.DistributionInspect, error) {
 	tag, _, _ := strings.Cut(name, "@")
-	shared, err := stackimage.Shared(tag)
+	shared, err := imagename.Shared(tag)
 	if err != nil {
 		return registry.DistributionInspect{}, err
 	}
-	return s.describeByTag(ctx, shared, image.DigestOf(name))
+	return s.describeByTag(ctx, shared, imagecopy.DigestOf(name))
 }
 
 // describeByTag describes the managers' image with name's tag. If wanted is set, the image must have that digest: nodes
@@ -264,7 +264,7 @@ func (s *Server) describeByTag(ctx context.Context, name, wanted string) (none r
 		return none, noSuchImage(name)
 	}
 	tag, _, _ := strings.Cut(name, "@")
-	found, err := m.DescribeImage(ctx, image.Name(tag))
+	found, err := m.DescribeImage(ctx, imagecopy.Name(tag))
 	isOther := wanted != "" && found.Descriptor.Digest.String() != wanted
 	if err != nil || isOther {
 		return none, noSuchImage(name)

@@ -19,7 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func idOf(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
@@ -257,7 +257,7 @@ func TestDeployerLoadsOnlyFiles(t *testing.T) {
 		"meshswarm/files:1": 403, "postgres:15": 403, "meshswarm.alt/shop/files.alt@" + idOf("3"): 403,
 	} {
 		var saved bytes.Buffer
-		files := checkout.Image{Name: name, SwarmID: "made-up", Size: 1024, Write: func(w io.Writer) error {
+		files := projectfiles.Image{Name: name, SwarmID: "made-up", Size: 1024, Write: func(w io.Writer) error {
 			_, err := w.Write(make([]byte, 1024))
 			return err
 		}}

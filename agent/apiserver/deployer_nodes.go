@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/container"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
@@ -69,7 +69,7 @@ func (s *Server) checkOwnData(
 	setBody(r, body)
 	r.Header.Del("Accept-Encoding")
 	answer := &limitedBuffer{}
-	ask := s.onNode(ownapi.PathNodeCheck, "it cannot say what it has")
+	ask := s.onNode(api.PathNodeCheck, "it cannot say what it has")
 	if err := ask(ctx, answer, r, vars); err != nil {
 		return err
 	}

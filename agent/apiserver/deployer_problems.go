@@ -4,16 +4,16 @@ import (
 	"net/http"
 	"slices"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // addOwnRisks adds to a deployer's statistics what threatens its deploys from outside its stacks: the end of its
 // access, and the disks of the nodes that have its tasks or volumes. v is the deployer's view.
-func (s *Server) addOwnRisks(out *ownapi.Stats, all ownapi.Stats, v state.View, r *http.Request) {
+func (s *Server) addOwnRisks(out *api.Stats, all api.Stats, v state.View, r *http.Request) {
 	if _, whole, err := s.backend.View(); err == nil {
-		isOwn := func(u ownapi.ExpiringUser) bool { return u.Name == callerOf(r).Name }
+		isOwn := func(u api.ExpiringUser) bool { return u.Name == callerOf(r).Name }
 		out.ExpiringUsers = keep(control.ExpiringUsers(whole, s.cfg.Now()), isOwn)
 	}
 	used := map[string]bool{}
@@ -26,9 +26,9 @@ func (s *Server) addOwnRisks(out *ownapi.Stats, all ownapi.Stats, v state.View, 
 		}
 	}
 	for _, n := range all.Nodes {
-		i := slices.IndexFunc(out.Nodes, func(own ownapi.NodeStats) bool { return own.ID == n.ID })
+		i := slices.IndexFunc(out.Nodes, func(own api.NodeStats) bool { return own.ID == n.ID })
 		if i >= 0 && used[n.ID] {
-			out.Nodes[i].Disks = ownapi.DisksWithoutPaths(n.Disks)
+			out.Nodes[i].Disks = api.DisksWithoutPaths(n.Disks)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -40,11 +40,11 @@ func TestDeployerUsesWhatIsShared(t *testing.T) {
 	wantAnswer(t, "removing the network", 403, "needs an admin")(sw.send(t, "DELETE /networks/shop_eu_net", nil))
 	wantAnswer(t, "after", 201, "ID")(sw.send(t, "POST /services/create", user("a")))
 
-	rotated, err := ownapi.New(sw.admin).Rotate(t.Context(), state.KindSecret, "token", []byte("y"))
+	rotated, err := api.New(sw.admin).Rotate(t.Context(), state.KindSecret, "token", []byte("y"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	labelOf := func(id string) string { return sw.leader.store.View().Secret(id).Spec.Labels[ownapi.LabelSharedWith] }
+	labelOf := func(id string) string { return sw.leader.store.View().Secret(id).Spec.Labels[api.LabelSharedWith] }
 	if labelOf(rotated.ID) != "blog,shop" {
 		t.Error("a rotation has ended the sharing")
 	}

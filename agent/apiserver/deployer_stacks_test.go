@@ -21,7 +21,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
@@ -60,28 +60,28 @@ type stacksStats struct {
 	store *state.Store
 }
 
-func (s stacksStats) Stats() ownapi.Stats {
-	out := ownapi.Stats{MetricsAddr: hidden, LoneImages: []ownapi.LoneImage{{Image: hidden}},
-		Nodes: []ownapi.NodeStats{{ID: testNode, EngineError: hidden, Disks: []ownapi.Disk{{Path: hidden}}}}}
+func (s stacksStats) Stats() api.Stats {
+	out := api.Stats{MetricsAddr: hidden, LoneImages: []api.LoneImage{{Image: hidden}},
+		Nodes: []api.NodeStats{{ID: testNode, EngineError: hidden, Disks: []api.Disk{{Path: hidden}}}}}
 	for _, service := range s.store.View().Services() {
-		port := ownapi.MachinePort{Service: service.ID, Protocol: hidden}
+		port := api.MachinePort{Service: service.ID, Protocol: hidden}
 		if service.Spec.Labels[state.LabelStack] == "shop" {
 			port.Protocol, port.Port = "tcp", 5432
 		}
-		out.Nodes[0].MachinePorts = append(out.Nodes[0].MachinePorts, port, ownapi.MachinePort{Protocol: hidden})
+		out.Nodes[0].MachinePorts = append(out.Nodes[0].MachinePorts, port, api.MachinePort{Protocol: hidden})
 
 		for _, site := range service.Sites() {
-			out.Sites = append(out.Sites, ownapi.SiteStats{Route: site.Route(), ServiceID: service.ID})
-			out.TroubledSites = append(out.TroubledSites, ownapi.Site{Route: site.Route(), ServiceID: service.ID})
-			out.Traffic = append(out.Traffic, ownapi.Traffic{From: hidden, To: service.ID})
+			out.Sites = append(out.Sites, api.SiteStats{Route: site.Route(), ServiceID: service.ID})
+			out.TroubledSites = append(out.TroubledSites, api.Site{Route: site.Route(), ServiceID: service.ID})
+			out.Traffic = append(out.Traffic, api.Traffic{From: hidden, To: service.ID})
 		}
 	}
 	return out
 }
 
-func (s stacksStats) Service(id string) (out ownapi.ServiceHistory) {
+func (s stacksStats) Service(id string) (out api.ServiceHistory) {
 	for _, task := range s.store.View().TasksByService(id) {
-		out.Tasks = append(out.Tasks, ownapi.TaskStats{ID: task.ID})
+		out.Tasks = append(out.Tasks, api.TaskStats{ID: task.ID})
 	}
 	return out
 }
@@ -276,7 +276,7 @@ func (sw stacks) update(t *testing.T, s swarm.ServiceSpec) string {
 	return strings.Join(done.Warnings, "\n")
 }
 
-func deployOf(specs ...swarm.ServiceSpec) (r ownapi.DeployRequest) {
+func deployOf(specs ...swarm.ServiceSpec) (r api.DeployRequest) {
 	for _, s := range specs {
 		r.Services = append(r.Services, state.DeployedService{Spec: s})
 		r.Listed = append(r.Listed, state.ListedService{Name: s.Name})
@@ -307,7 +307,7 @@ func TestDeployerSpecsPassOneGuard(t *testing.T) {
 	} {
 		fresh, web := stackSpec("shop", "new", edit), stackSpec("shop", "web", edit)
 		text, _ := json.Marshal(fresh)
-		change := ownapi.Change{Do: "create", Kind: "service", Spec: text}
+		change := api.Change{Do: "create", Kind: "service", Spec: text}
 		for request, c := range map[string]struct {
 			body   any
 			status int
@@ -315,8 +315,8 @@ func TestDeployerSpecsPassOneGuard(t *testing.T) {
 			"POST /services/create":              {fresh, 403},
 			sw.updatePath("shop_web"):            {web, 403},
 			"POST /meshswarm/stacks/shop/submit": {deployOf(web), 403},
-			"POST /meshswarm/dry-run":            {ownapi.DryRunRequest{Changes: []ownapi.Change{change}}, 200},
-			"POST /meshswarm/stacks/shop/check":  {ownapi.StackCheck{Services: []swarm.ServiceSpec{web}}, 200},
+			"POST /meshswarm/dry-run":            {api.DryRunRequest{Changes: []api.Change{change}}, 200},
+			"POST /meshswarm/stacks/shop/check":  {api.StackCheck{Services: []swarm.ServiceSpec{web}}, 200},
 		} {
 			code, answer := sw.send(t, request, c.body)
 			wantAnswer(t, request, c.status, denial)(code, answer)

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
@@ -94,7 +94,7 @@ func (s *Server) deleteOwnNetwork(
 }
 
 func (s *Server) dryRunOwn(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
-	var req ownapi.DryRunRequest
+	var req api.DryRunRequest
 	if err := peek(r, &req); err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (s *Server) inspectOwnVolume(
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(all, func(v ownapi.SwarmVolume) bool { return v.Name == vars["name"] })
+		i := slices.IndexFunc(all, func(v api.SwarmVolume) bool { return v.Name == vars["name"] })
 		if i < 0 {
 			return apierr.Missing("volume", vars["name"])
 		}
@@ -149,22 +149,22 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 		return err
 	}
 	all, isOwn := source.Stats(), func(serviceID string) bool { return v.Service(serviceID) != nil }
-	isOwnTraffic := func(x ownapi.Traffic) bool { return isOwn(x.To) && (x.From == "" || isOwn(x.From)) }
-	out := ownapi.Stats{
-		Time: all.Time, Interval: all.Interval, Nodes: []ownapi.NodeStats{}, ClosedWebPorts: all.ClosedWebPorts,
-		Services: keep(all.Services, func(x ownapi.ServiceStats) bool { return isOwn(x.ID) }),
+	isOwnTraffic := func(x api.Traffic) bool { return isOwn(x.To) && (x.From == "" || isOwn(x.From)) }
+	out := api.Stats{
+		Time: all.Time, Interval: all.Interval, Nodes: []api.NodeStats{}, ClosedWebPorts: all.ClosedWebPorts,
+		Services: keep(all.Services, func(x api.ServiceStats) bool { return isOwn(x.ID) }),
 		Traffic:  keep(all.Traffic, isOwnTraffic),
-		Sites:    keep(all.Sites, func(x ownapi.SiteStats) bool { return isOwn(x.ServiceID) }),
+		Sites:    keep(all.Sites, func(x api.SiteStats) bool { return isOwn(x.ServiceID) }),
 
-		RefusedLogins: keep(all.RefusedLogins, func(x ownapi.RefusedLogin) bool { return isOwn(x.ServiceID) }),
+		RefusedLogins: keep(all.RefusedLogins, func(x api.RefusedLogin) bool { return isOwn(x.ServiceID) }),
 		OpenSites:     control.OwnSites(v, all.OpenSites),
 		TroubledSites: control.OwnSites(v, all.TroubledSites), TroubledRecords: control.TroubledRecords(v),
 	}
 	for _, n := range all.Nodes {
-		out.Nodes = append(out.Nodes, ownapi.NodeStats{
+		out.Nodes = append(out.Nodes, api.NodeStats{
 			ID: n.ID, Reporting: n.Reporting, CPU: n.CPU, Cores: n.Cores, Memory: n.Memory, MemoryTotal: n.MemoryTotal,
 			DiskFree: n.DiskFree, Ways: n.Ways,
-			MachinePorts: keep(n.MachinePorts, func(x ownapi.MachinePort) bool { return isOwn(x.Service) }),
+			MachinePorts: keep(n.MachinePorts, func(x api.MachinePort) bool { return isOwn(x.Service) }),
 		})
 	}
 	s.addServiceFacts(&out, v)

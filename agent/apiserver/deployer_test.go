@@ -3,14 +3,14 @@ package apiserver
 import (
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // deployerOf returns the rights of the deployer ci.
 func deployerOf(stacks ...string) access.Rights {
-	return access.Rights{Name: "ci", Role: ownapi.RoleDeployer, Scope: &state.Scope{Stacks: stacks}}
+	return access.Rights{Name: "ci", Role: api.RoleDeployer, Scope: &state.Scope{Stacks: stacks}}
 }
 
 func TestDeployerRights(t *testing.T) {
@@ -19,7 +19,7 @@ func TestDeployerRights(t *testing.T) {
 	n := usersNode(t, fc)
 	_, c := start(t, Config{Node: n})
 	ci := addUser(t, socketOf(c), n, deployerOf("shop"))
-	ci.want(t, "GET "+ownapi.PathSelf, 200, `"Role":"deployer","Logs":true,"Exec":true,"Scope":{"Stacks":["shop"]}`)
+	ci.want(t, "GET "+api.PathSelf, 200, `"Role":"deployer","Logs":true,"Exec":true,"Scope":{"Stacks":["shop"]}`)
 	ci.want(t, "GET /v1.47/info", 200, `"ControlAvailable":true`)
 	ci.want(t, "GET /_ping?new=1", 403, "the parameter new is for admins")
 	ci.want(t, "GET /containers/json", 403, "ci may only deploy and operate shop, and this is for admins")

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -34,7 +34,7 @@ func TestHistoryEndsWithLastService(t *testing.T) {
 				}
 			}
 
-			if history, err := ownapi.New(c).Deploys(t.Context(), stack); err != nil || len(history) != tt.wantEntries {
+			if history, err := api.New(c).Deploys(t.Context(), stack); err != nil || len(history) != tt.wantEntries {
 				t.Errorf("%d entries (%v), want %d", len(history), err, tt.wantEntries)
 			}
 		})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -24,10 +24,10 @@ func storeHistory(t *testing.T, fc *fakeCluster, stack string, outcomes ...state
 
 func TestHistoryOfAStack(t *testing.T) {
 	fc, c := startManager(t)
-	ctx, api := t.Context(), ownapi.New(c)
+	ctx, own := t.Context(), api.New(c)
 	want := func(outcomes string) []state.Deploy {
 		t.Helper()
-		history, err := api.Deploys(ctx, "shop")
+		history, err := own.Deploys(ctx, "shop")
 		got := ""
 		for _, d := range history {
 			got += fmt.Sprintf("%d:%.4s ", d.Number, d.Outcome)
@@ -39,7 +39,7 @@ func TestHistoryOfAStack(t *testing.T) {
 	}
 
 	request := deployOf(stackSpec("shop", "web"))
-	_, err := api.SubmitDeploy(ctx, "shop2", request)
+	_, err := own.SubmitDeploy(ctx, "shop2", request)
 	wantText(t, err, "is not a service of stack shop2")
 
 	const notMigrated = ""
@@ -48,7 +48,7 @@ func TestHistoryOfAStack(t *testing.T) {
 		slices.Concat([]state.Outcome{state.DeploySucceeded}, failures, []state.Outcome{notMigrated})...)
 	want("1:succ 2:fail 3:fail 4:fail 5:fail 6:fail 7:fail 8:fail 9:fail 10:unfi ")
 
-	if _, err := api.SubmitDeploy(ctx, "shop", request); err != nil {
+	if _, err := own.SubmitDeploy(ctx, "shop", request); err != nil {
 		t.Fatal(err)
 	}
 	history := want("1:succ 3:fail 4:fail 5:fail 6:fail 7:fail 8:fail 9:fail 10:unfi 11:in p ")
@@ -57,7 +57,7 @@ func TestHistoryOfAStack(t *testing.T) {
 	}
 
 	polltest.Until(t, "the deploy's service", func() bool { return fc.store.View().ServiceByName("shop_web") != nil })
-	if err := api.RemoveDeploys(ctx, "shop"); err != nil {
+	if err := own.RemoveDeploys(ctx, "shop"); err != nil {
 		t.Fatal(err)
 	}
 	want("")
@@ -77,7 +77,7 @@ func TestRollbackRunsNoHook(t *testing.T) {
 		request := deployOf(stackSpec(stack, "web", hook))
 		request.Services[0].Spec.TaskTemplate.ContainerSpec.Args = []string{"earlier"}
 		request.Restores = 1
-		if _, err := ownapi.New(c).SubmitDeploy(t.Context(), stack, request); err != nil {
+		if _, err := api.New(c).SubmitDeploy(t.Context(), stack, request); err != nil {
 			t.Fatal(err)
 		}
 
@@ -104,13 +104,13 @@ func TestRenewLogin(t *testing.T) {
 		if _, err := c.ServiceUpdate(t.Context(), s.ID, s.Version, s.Spec, swarm.ServiceUpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		before, api := inspect(t, c, s.ID), ownapi.New(c)
+		before, own := inspect(t, c, s.ID), api.New(c)
 		for _, auth := range []string{authHeader("new"), ""} {
-			if err := api.RenewLogin(t.Context(), s.ID, "reg.example/app:1", auth); err != nil {
+			if err := own.RenewLogin(t.Context(), s.ID, "reg.example/app:1", auth); err != nil {
 				t.Fatal(err)
 			}
 		}
-		wantText(t, api.RenewLogin(t.Context(), s.ID, "app:1", authHeader("hub")), "does not run docker.io/library/app")
+		wantText(t, own.RenewLogin(t.Context(), s.ID, "app:1", authHeader("hub")), "does not run docker.io/library/app")
 		got := fc.store.View().Service(s.ID)
 		if got.RegistryAuth != authHeader("new") || got.PreviousRegistryAuth != want ||
 			!state.SameJSON(before, inspect(t, c, s.ID)) {
@@ -121,17 +121,17 @@ func TestRenewLogin(t *testing.T) {
 
 func TestOneOffCommand(t *testing.T) {
 	fc, c := startManager(t)
-	ctx, api, id := t.Context(), ownapi.New(c), create(t, c, spec("web"))
-	command := ownapi.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}, Image: "other"}}
-	_, err := api.CreateOneOff(ctx, "web", ownapi.OneOffSpec{})
+	ctx, own, id := t.Context(), api.New(c), create(t, c, spec("web"))
+	command := api.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}, Image: "other"}}
+	_, err := own.CreateOneOff(ctx, "web", api.OneOffSpec{})
 	wantText(t, err, "needs a command line")
-	var last ownapi.OneOff
+	var last api.OneOff
 	for range 16 {
-		if last, err = api.CreateOneOff(ctx, "web", command); err != nil {
+		if last, err = own.CreateOneOff(ctx, "web", command); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, err = api.CreateOneOff(ctx, "web", command)
+	_, err = own.CreateOneOff(ctx, "web", command)
 	wantText(t, err, "which is the limit")
 	task, _, err := c.TaskInspectWithRaw(ctx, last.TaskID)
 	if err != nil || task.Labels[state.LabelHook] != "run" || task.DesiredState != swarm.TaskStateReady ||
@@ -139,10 +139,10 @@ func TestOneOffCommand(t *testing.T) {
 		t.Errorf("%+v, %v", task, err)
 	}
 	addTask(t, fc, id, "replica", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
-	wantText(t, api.StopOneOff(ctx, "replica"), "is not a one-off command")
-	wantText(t, api.RemoveOneOff(ctx, "replica"), "is not a one-off command")
-	wantText(t, api.RemoveOneOff(ctx, last.TaskID), "has not ended")
-	if err := errors.Join(api.StopOneOff(ctx, last.TaskID), api.RemoveOneOff(ctx, last.TaskID)); err != nil {
+	wantText(t, own.StopOneOff(ctx, "replica"), "is not a one-off command")
+	wantText(t, own.RemoveOneOff(ctx, "replica"), "is not a one-off command")
+	wantText(t, own.RemoveOneOff(ctx, last.TaskID), "has not ended")
+	if err := errors.Join(own.StopOneOff(ctx, last.TaskID), own.RemoveOneOff(ctx, last.TaskID)); err != nil {
 		t.Fatal(err)
 	}
 	if got := fc.store.View().Task(last.TaskID).DesiredState; got != swarm.TaskStateRemove {
@@ -157,8 +157,8 @@ func TestOneOffLogDriver(t *testing.T) {
 		s := spec(driver)
 		s.TaskTemplate.LogDriver = &swarm.Driver{Name: driver}
 		create(t, c, s)
-		made, err := ownapi.New(c).CreateOneOff(t.Context(), driver,
-			ownapi.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}}})
+		made, err := api.New(c).CreateOneOff(t.Context(), driver,
+			api.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,11 +20,11 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // registryTimeout limits how long a registry may take. registryShortTimeout applies if the swarm has the image itself.
@@ -119,8 +119,8 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	}
 	// No user pushes to Docker's official repositories, whose short names many locally built images share. So a
 	// withheld answer matters only for a name with a slash.
-	withheld := a.withheld && strings.Contains(image.Name(name), "/")
-	if image.DigestOf(name) == "" && !standsIn(ctx, m, cluster.Store().View(), name, &ours.Descriptor, withheld) {
+	withheld := a.withheld && strings.Contains(imagecopy.Name(name), "/")
+	if imagecopy.DigestOf(name) == "" && !standsIn(ctx, m, cluster.Store().View(), name, &ours.Descriptor, withheld) {
 		return a.found, apierr.Conflict("the registry has not said which image %s is, and the managers' image "+
 			"of that name may be an old one: %v", name, a.err)
 	}
@@ -135,7 +135,7 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 func (s *Server) resolveOwnBuild(
 	ctx context.Context, m Member, name string,
 ) (found registry.DistributionInspect, isOwn bool, _ error) {
-	name = image.Name(name)
+	name = imagecopy.Name(name)
 	v, recording := s.imageRecords()
 	if !recording || m.DescribeImage == nil {
 		return found, false, nil
@@ -144,7 +144,7 @@ func (s *Server) resolveOwnBuild(
 	if !record.Unpushed(name) {
 		return found, false, nil
 	}
-	isExact := image.DigestOf(name) != "" || stackimage.IsUnique(name, record.ID) || stackimage.IsReserved(name)
+	isExact := imagecopy.DigestOf(name) != "" || imagename.IsUnique(name, record.ID) || imagename.IsReserved(name)
 	if !isExact && strings.Contains(name, "/") {
 		return found, false, nil
 	}
@@ -153,7 +153,7 @@ func (s *Server) resolveOwnBuild(
 		const lost = "the image %s was built in this swarm, and no node that is up has it"
 		return found, isExact, apierr.NotFound(lost, name)
 	}
-	return unchecked(found, ownapi.BuiltInSwarm), isExact || image.Described(found.Descriptor).Unpushed, nil
+	return unchecked(found, api.BuiltInSwarm), isExact || imagecopy.Described(found.Descriptor).Unpushed, nil
 }
 
 // unchecked adds to a manager's image why it stands in for a registry's.
@@ -161,7 +161,7 @@ func unchecked(ours registry.DistributionInspect, why string) registry.Distribut
 	if ours.Descriptor.Annotations == nil {
 		ours.Descriptor.Annotations = map[string]string{}
 	}
-	ours.Descriptor.Annotations[ownapi.AnnotationUnchecked] = why
+	ours.Descriptor.Annotations[api.AnnotationUnchecked] = why
 	return ours
 }
 
@@ -169,18 +169,18 @@ func unchecked(ours registry.DistributionInspect, why string) registry.Distribut
 // digest and do not move the tag, so the image may be several versions behind the services. If a service already runs
 // the image, standsIn sets d's digest to the one that the service pins. withheld is as in registryAnswer.
 func standsIn(ctx context.Context, m Member, v state.View, tag string, d *ocispec.Descriptor, withheld bool) bool {
-	ours, own := image.Described(*d), d.Digest
+	ours, own := imagecopy.Described(*d), d.Digest
 	for _, s := range v.Services() {
 		c := s.Spec.TaskTemplate.ContainerSpec
 		if c == nil || s.PendingDelete {
 			continue
 		}
 		name, pinned, _ := strings.Cut(c.Image, "@")
-		if image.Name(name) != image.Name(tag) || pinned == "" || pinned == own.String() {
+		if imagecopy.Name(name) != imagecopy.Name(tag) || pinned == "" || pinned == own.String() {
 			continue
 		}
 		found, err := m.DescribeImage(ctx, c.Image)
-		runs := image.Described(found.Descriptor)
+		runs := imagecopy.Described(found.Descriptor)
 		if err != nil {
 			runs.Created = s.UpdatedAt
 		}

@@ -20,7 +20,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 var (
@@ -256,7 +256,7 @@ func TestTagWithoutAnswer(t *testing.T) {
 				}
 			}
 			d, err := c.DistributionInspect(t.Context(), tag, "")
-			why := d.Descriptor.Annotations[ownapi.AnnotationUnchecked]
+			why := d.Descriptor.Annotations[api.AnnotationUnchecked]
 			if tt.want == refused {
 				wantError(t, err, cerrdefs.IsConflict, "its own words")
 			} else if d.Descriptor.Digest.String() != tt.want ||

@@ -1,6 +1,6 @@
-// Package apiserver serves the Docker Engine API, versions 1.24 to 1.51, on a node's socket, so that the unmodified docker
-// command, its client library and every tool for Swarm managers work with it. It also serves meshswarm's own routes
-// below /meshswarm/, whose client is agent/api.
+// Package apiserver serves the Docker Engine API, versions 1.24 to 1.51, on a node's socket, so that the unmodified
+// docker command, its client library and every tool for Swarm managers work with it. It also serves meshswarm's own
+// routes below /meshswarm/, whose client is agent/api.
 //
 // One router (router.go) lists all routes. There are four kinds:
 //
@@ -43,8 +43,8 @@
 //
 // A container in an attachable network is created so that it joins a sandbox by name (container_create.go). Starting it
 // requests a task without a service from the leader (container_start.go, agent/manager/attach.go). That task creates
-// the sandbox, and ends with the container (agent/worker/executor/attachment.go). `network connect` gives a running container
-// another task, whose sandbox joins the container's namespace (container_join.go).
+// the sandbox, and ends with the container (agent/worker/executor/attachment.go). `network connect` gives a running
+// container another task, whose sandbox joins the container's namespace (container_join.go).
 //
 // Server.Handler serves requests that another manager forwards over mTLS: swarm routes only, which are never forwarded
 // a second time. agent/rpc decides who may call it. agent/node/listen opens the addresses.

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // TestDryRun: the response has all rejections at once, with the texts of the real changes, and nothing is changed.
@@ -33,7 +33,7 @@ func TestDryRun(t *testing.T) {
 	overlaps := network.CreateRequest{Name: "more", CreateOptions: network.CreateOptions{
 		Driver: "overlay", IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: "10.200.0.0/24"}}},
 	}}
-	changes := []ownapi.Change{
+	changes := []api.Change{
 		{
 			Do:   "create",
 			Kind: "network",
@@ -54,8 +54,8 @@ func TestDryRun(t *testing.T) {
 		{Do: "paint", Kind: "service"},
 	}
 	code, _, text := raw(t, socketOf(c), http.MethodPost, "/meshswarm/dry-run",
-		string(body(ownapi.DryRunRequest{Changes: changes})))
-	var answer ownapi.DryRunResponse
+		string(body(api.DryRunRequest{Changes: changes})))
+	var answer api.DryRunResponse
 	if err := json.Unmarshal([]byte(text), &answer); err != nil || code != http.StatusOK {
 		t.Fatalf("%d %s %v", code, text, err)
 	}

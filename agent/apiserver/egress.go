@@ -9,19 +9,19 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // maxRefusalsAnswer limits what a manager reads from one node.
 const maxRefusalsAnswer = 256 << 10
 
-// serveRefusals answers ownapi.PathNodeRefusals.
+// serveRefusals answers api.PathNodeRefusals.
 func (s *Server) serveRefusals(_ context.Context, w http.ResponseWriter, r *http.Request) error {
 	return httputils.WriteJSON(w, http.StatusOK, s.ownRefusals(r.URL.Query().Get("service")))
 }
 
-func (s *Server) ownRefusals(serviceID string) []ownapi.RefusedDestination {
+func (s *Server) ownRefusals(serviceID string) []api.RefusedDestination {
 	if m, _ := s.cfg.Member(); m.Refusals != nil {
 		return m.Refusals(serviceID)
 	}
@@ -31,11 +31,11 @@ func (s *Server) ownRefusals(serviceID string) []ownapi.RefusedDestination {
 // askRefusals is control.Backend.AskRefusals.
 func (s *Server) askRefusals(
 	ctx context.Context, n *state.Node, serviceID string,
-) (refused []ownapi.RefusedDestination, _ error) {
+) (refused []api.RefusedDestination, _ error) {
 	if n.ID == s.cfg.Node.Status().NodeID {
 		return s.ownRefusals(serviceID), nil
 	}
-	body, err := s.getFromNode(ctx, n, ownapi.PathNodeRefusals, url.Values{"service": {serviceID}})
+	body, err := s.getFromNode(ctx, n, api.PathNodeRefusals, url.Values{"service": {serviceID}})
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 )
 
@@ -16,19 +16,19 @@ func TestRefusalsAreForThoseWhoReadLogs(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
 	n := usersNode(t, fc)
-	refused := ownapi.RefusedDestination{Host: "a.example", Port: 443, Protocol: "tcp", Count: 2, Last: time.Unix(9, 0)}
+	refused := api.RefusedDestination{Host: "a.example", Port: 443, Protocol: "tcp", Count: 2, Last: time.Unix(9, 0)}
 	_, c := start(t, Config{Node: n, Member: memberWith(Member{
-		Refusals: func(string) []ownapi.RefusedDestination { return []ownapi.RefusedDestination{refused} },
+		Refusals: func(string) []api.RefusedDestination { return []api.RefusedDestination{refused} },
 	})})
 	create(t, c, stackSpec("shop", "web", withEgress("none")))
 	create(t, c, stackSpec("shop", "open"))
 	withEntry := refused
 	withEntry.Entry = "a.example:443"
-	for service, want := range map[string]ownapi.Egress{
-		"shop_web":  {List: "none", Refused: []ownapi.RefusedDestination{withEntry}, Unanswered: []string{"node2"}},
+	for service, want := range map[string]api.Egress{
+		"shop_web":  {List: "none", Refused: []api.RefusedDestination{withEntry}, Unanswered: []string{"node2"}},
 		"shop_open": {},
 	} {
-		got, err := ownapi.New(c).Egress(t.Context(), service)
+		got, err := api.New(c).Egress(t.Context(), service)
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("%s: %v\n%s", service, err, diff)
 		}

@@ -8,10 +8,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 func withEgress(list string) func(*swarm.ServiceSpec) {
@@ -19,7 +19,7 @@ func withEgress(list string) func(*swarm.ServiceSpec) {
 		if s.Labels == nil {
 			s.Labels = map[string]string{}
 		}
-		s.Labels[egresslist.Label] = list
+		s.Labels[egress.Label] = list
 	}
 }
 
@@ -32,7 +32,7 @@ func inOwnNetwork(name string) func(*swarm.ServiceSpec) {
 func TestEgressListIsChecked(t *testing.T) {
 	_, _, c := startVolumes(t)
 	onContainer := func(s *swarm.ServiceSpec) {
-		s.TaskTemplate.ContainerSpec.Labels = map[string]string{egresslist.Label: "public"}
+		s.TaskTemplate.ContainerSpec.Labels = map[string]string{egress.Label: "public"}
 	}
 	refused := func(s swarm.ServiceSpec, want string) {
 		t.Helper()
@@ -47,7 +47,7 @@ func TestEgressListIsChecked(t *testing.T) {
 	create(t, c, spec("alone", withEgress("none"), inOwnNetwork("none")))
 }
 
-// TestOtherClientsKeepTheEgressList: a raw request of a user has no User-Agent of ours, and ownapi's requests do.
+// TestOtherClientsKeepTheEgressList: a raw request of a user has no User-Agent of ours, and package api's requests do.
 func TestOtherClientsKeepTheEgressList(t *testing.T) {
 	fc, n, c := startVolumes(t)
 	const kept = "keeps its egress list"
@@ -58,7 +58,7 @@ func TestOtherClientsKeepTheEgressList(t *testing.T) {
 	service := func(id string) *state.Service { return fc.store.View().Service(id) }
 	want := func(list string) {
 		t.Helper()
-		if s := service(web); s.Spec.Labels[egresslist.Label] != list || s.SpecVersion != 1 {
+		if s := service(web); s.Spec.Labels[egress.Label] != list || s.SpecVersion != 1 {
 			t.Fatalf("version %d has the labels %v, want the list %q", s.SpecVersion, s.Spec.Labels, list)
 		}
 	}
@@ -84,7 +84,7 @@ func TestOtherClientsKeepTheEgressList(t *testing.T) {
 	polltest.Until(t, "the deploy", func() bool { return service(web).Spec.Labels["new"] == "1" })
 	want("none")
 
-	_, err := ownapi.New(c).SubmitDeploy(t.Context(), "shop", ownapi.DeployRequest{
+	_, err := api.New(c).SubmitDeploy(t.Context(), "shop", api.DeployRequest{
 		Listed:   []state.ListedService{{Name: "shop_web"}},
 		Services: []state.DeployedService{{Spec: stackSpec("shop", "web", addLabel("new", "2"))}},
 	})
@@ -103,7 +103,7 @@ func TestOtherClientsKeepTheEgressList(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s := service(id); s.Spec.Labels[egresslist.Label] != next.Labels[egresslist.Label] || s.SpecVersion != 1 {
+		if s := service(id); s.Spec.Labels[egress.Label] != next.Labels[egress.Label] || s.SpecVersion != 1 {
 			t.Errorf("%s, version %d: %v", next.Name, s.SpecVersion, s.Spec.Labels)
 		}
 	}
@@ -114,9 +114,9 @@ func TestConfinementToPublicAddresses(t *testing.T) {
 	web, other := create(t, c, stackSpec("shop", "web")), create(t, c, stackSpec("bank", "web"))
 	addTask(t, fc.fakeCluster, web, "task", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
 	ci := addUser(t, socketOf(c), n, deployerOf("shop"))
-	confine := ownapi.AccessUpdate{PublicOnly: new(true)}
+	confine := api.AccessUpdate{PublicOnly: new(true)}
 	onHost := create(t, c, stackSpec("shop", "agent", inOwnNetwork("host")))
-	_, err := ownapi.New(c).UpdateUser(t.Context(), "ci", ownapi.AccessUpdate{PublicOnly: new(true), Force: true})
+	_, err := api.New(c).UpdateUser(t.Context(), "ci", api.AccessUpdate{PublicOnly: new(true), Force: true})
 	wantText(t, err, `shop_agent has the network "host"`)
 	if err := c.ServiceRemove(t.Context(), onHost); err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestConfinementToPublicAddresses(t *testing.T) {
 	_, err = c.ServiceCreate(t.Context(), onBridge, swarm.ServiceCreateOptions{})
 	wantText(t, err, "an admin has confined its stack")
 
-	updateUser(t, c, ownapi.AccessUpdate{PublicOnly: new(false)})
+	updateUser(t, c, api.AccessUpdate{PublicOnly: new(false)})
 	if fc.store.View().Service(web).Confinement.PublicOnly {
 		t.Error("the service is still confined")
 	}

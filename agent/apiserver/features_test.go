@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
 )
@@ -33,7 +33,7 @@ func TestClientsGetTheLeadersLevel(t *testing.T) {
 		leader.change(t, cluster)
 
 		want := max(stored, state.Oldest)
-		if got, err := ownapi.New(follower).Level(t.Context()); got != want || err != nil {
+		if got, err := api.New(follower).Level(t.Context()); got != want || err != nil {
 			t.Errorf("got level %d, %v; want %d", got, err, want)
 		}
 	}

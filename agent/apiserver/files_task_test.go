@@ -6,14 +6,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestFilesTaskFindsItsReplica(t *testing.T) {
 	fc, c := startManager(t)
-	ctx, api := t.Context(), ownapi.New(c)
+	ctx, own := t.Context(), api.New(c)
 	web, idle := create(t, c, spec("web")), spec("idle")
 	create(t, c, idle)
 	addTask(t, fc, web, "next", 2, swarm.TaskStateReady, swarm.TaskStateReady)
@@ -24,7 +24,7 @@ func TestFilesTaskFindsItsReplica(t *testing.T) {
 		slot             int
 		node             string
 	}{{"web", "", 2, node}, {"web", "3", 3, ""}, {"idle", "", 1, ""}} {
-		made, err := api.CreateFiles(ctx, want.service, ownapi.FilesSpec{Replica: want.replica})
+		made, err := own.CreateFiles(ctx, want.service, api.FilesSpec{Replica: want.replica})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +33,7 @@ func TestFilesTaskFindsItsReplica(t *testing.T) {
 			t.Errorf("%+v: %+v", want, got)
 		}
 	}
-	_, err := api.CreateFiles(ctx, "web", ownapi.FilesSpec{Replica: "7"})
+	_, err := own.CreateFiles(ctx, "web", api.FilesSpec{Replica: "7"})
 	wantText(t, err, "service web has no replica 7")
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
@@ -69,7 +69,7 @@ func (f *forwarder) viaLeader(next httputils.APIFunc) httputils.APIFunc {
 		if err != nil {
 			return err
 		}
-		body, err := jsonbody.Hold(r, ownapi.MaxDeployRequest) // the route's own limit has been applied
+		body, err := jsonbody.Hold(r, api.MaxDeployRequest) // the route's own limit has been applied
 		if err != nil {
 			return err
 		}
@@ -218,9 +218,9 @@ func (f *forwarder) forward(
 	if resp.Header.Get(notLeaderHeader) != "" {
 		return false, nil
 	}
-	if !reads || r.URL.Path == ownapi.PathIndex {
-		f.catchUp(ctx, c, resp.Header.Get(ownapi.IndexHeader))
-		noteIndex(w, resp.Header.Get(ownapi.IndexHeader))
+	if !reads || r.URL.Path == api.PathIndex {
+		f.catchUp(ctx, c, resp.Header.Get(api.IndexHeader))
+		noteIndex(w, resp.Header.Get(api.IndexHeader))
 	}
 	w.Header()[reason.Header] = resp.Header[reason.Header]
 	copyResponse(w, resp)
@@ -255,13 +255,13 @@ func deposed(ctx context.Context, c control.Cluster, addr string, answered <-cha
 	}
 }
 
-// index answers ownapi.PathIndex with the index of this manager's store and the swarm's level, in headers.
+// index answers api.PathIndex with the index of this manager's store and the swarm's level, in headers.
 func (f *forwarder) index(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	if c, manager := f.node.Cluster(); manager { // also for a client of the leader itself
-		w.Header().Set(ownapi.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
-		w.Header().Set(ownapi.LevelHeader, strconv.Itoa(c.Store().View().Level()))
+		w.Header().Set(api.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
+		w.Header().Set(api.LevelHeader, strconv.Itoa(c.Store().View().Level()))
 		if control.HasOpenMachines(c.Store().View()) {
-			w.Header().Set(ownapi.OpenMachinesHeader, "true")
+			w.Header().Set(api.OpenMachinesHeader, "true")
 		}
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -275,7 +275,7 @@ func (f *forwarder) caughtUp(next httputils.APIFunc) httputils.APIFunc {
 		if _, manager := f.node.Cluster(); manager && !isForwarded(ctx) {
 			ask, cancel := context.WithTimeout(ctx, managersTimeout)
 			defer cancel()
-			req, err := http.NewRequestWithContext(ask, http.MethodGet, ownapi.PathIndex, http.NoBody)
+			req, err := http.NewRequestWithContext(ask, http.MethodGet, api.PathIndex, http.NoBody)
 			if err != nil {
 				return err
 			}
@@ -321,7 +321,7 @@ func (w *indexWriter) WriteHeader(code int) {
 	if !w.wrote {
 		w.wrote = true
 		if c, ok := w.server.cfg.Node.Cluster(); ok {
-			w.Header().Set(ownapi.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
+			w.Header().Set(api.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
 		}
 	}
 	w.ResponseWriter.WriteHeader(code)

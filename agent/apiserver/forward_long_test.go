@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
@@ -26,11 +26,11 @@ func (slowLeader) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestForwardWaitsForLongRoutes(t *testing.T) {
 	for route, waits := range map[string]bool{
-		"POST " + ownapi.PathVerifyBackups:     true,
-		"POST /v1.51" + ownapi.PathBackups:     true,
-		"DELETE " + ownapi.PathVolumes + "/db": true,
-		"GET /v1.51/services/web/logs":         true,
-		"POST /v1.51/services/create":          false,
+		"POST " + api.PathVerifyBackups:     true,
+		"POST /v1.51" + api.PathBackups:     true,
+		"DELETE " + api.PathVolumes + "/db": true,
+		"GET /v1.51/services/web/logs":      true,
+		"POST /v1.51/services/create":       false,
 	} {
 		bubbletest.Test(t, func(t *testing.T) {
 			method, path, _ := strings.Cut(route, " ")

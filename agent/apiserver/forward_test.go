@@ -19,7 +19,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
@@ -150,7 +150,7 @@ func TestForward(t *testing.T) {
 		t.Error("the follower did not wait after the removal")
 	}
 	before := rt.calls.Load()
-	if code, _, text := raw(t, socketOf(c), http.MethodGet, ownapi.PathState, ""); code != 200 ||
+	if code, _, text := raw(t, socketOf(c), http.MethodGet, api.PathState, ""); code != 200 ||
 		!strings.Contains(text, `"SHA256":"`) {
 		t.Errorf("the follower's own state: %d %s", code, text)
 	}
@@ -266,7 +266,7 @@ func TestForwardedRequests(t *testing.T) {
 		if rec.Code != tt.code {
 			t.Errorf("%s %s: %d %s", tt.method, tt.path, rec.Code, rec.Body)
 		}
-		if rec.Header().Get(ownapi.IndexHeader) == "" {
+		if rec.Header().Get(api.IndexHeader) == "" {
 			t.Errorf("%s %s: no index", tt.method, tt.path)
 		}
 	}

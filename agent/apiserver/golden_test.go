@@ -3,7 +3,7 @@ package apiserver
 import (
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -14,7 +14,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "connection", goldentest.JSON[connection]())
 	goldentest.Check(t, "attached", goldentest.JSON[state.AttachedContainer]())
 	goldentest.CheckWords(t, map[string]any{
-		"X-Meshswarm-Index": ownapi.IndexHeader, "X-Meshswarm-Not-Leader": notLeaderHeader, "/v1/api": ForwardPrefix,
+		"X-Meshswarm-Index": api.IndexHeader, "X-Meshswarm-Not-Leader": notLeaderHeader, "/v1/api": ForwardPrefix,
 		"meshswarm.sandbox": state.LabelSandbox, "meshswarm.attached": state.LabelAttached,
 		"meshswarm-attached-": attachedSandbox,
 	})

@@ -11,40 +11,40 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // The routes that give a build the same result on every manager.
 
-// maxBuildInputs limits ownapi.Build.Inputs, in bytes.
+// maxBuildInputs limits api.Build.Inputs, in bytes.
 const maxBuildInputs = 128
 
 func (s *Server) addImageRoutes(add func(method, path string, p servedBy, h httputils.APIFunc)) {
 	add(http.MethodGet, "/distribution/{name...}/json", byNode, s.inspectDistribution)
-	add(http.MethodGet, ownapi.PathKnownTag, byNode, s.leader.caughtUp(s.knownTag))
-	add(http.MethodPost, ownapi.PathPlanBuild, byNode, s.leader.caughtUp(s.planBuild))
-	add(http.MethodPost, ownapi.PathBaseImages, byNode, s.provideBases)
-	add(http.MethodPost, ownapi.PathTagBuild, byNode, s.tagBuild)
+	add(http.MethodGet, api.PathKnownTag, byNode, s.leader.caughtUp(s.knownTag))
+	add(http.MethodPost, api.PathPlanBuild, byNode, s.leader.caughtUp(s.planBuild))
+	add(http.MethodPost, api.PathBaseImages, byNode, s.provideBases)
+	add(http.MethodPost, api.PathTagBuild, byNode, s.tagBuild)
 }
 
-// readBuild reads and checks the ownapi.Build of a request. For a deployer, it replaces each base by the names that its
+// readBuild reads and checks the api.Build of a request. For a deployer, it replaces each base by the names that its
 // builder looks for.
-func readBuild(r *http.Request) (b ownapi.Build, _ error) {
+func readBuild(r *http.Request) (b api.Build, _ error) {
 	if err := httputils.ReadJSON(r, &b); err != nil {
 		return b, err
 	}
-	if max(len(b.Tags), len(b.Bases)) > ownapi.MaxBuildNames || len(b.Inputs) > maxBuildInputs {
-		return b, apierr.Invalid("a build may have %d tags and as many base images", ownapi.MaxBuildNames)
+	if max(len(b.Tags), len(b.Bases)) > api.MaxBuildNames || len(b.Inputs) > maxBuildInputs {
+		return b, apierr.Invalid("a build may have %d tags and as many base images", api.MaxBuildNames)
 	}
-	if b.Stack != "" && !ownapi.IsStackName(b.Stack) {
+	if b.Stack != "" && !api.IsStackName(b.Stack) {
 		return b, apierr.Invalid("%.100q is not the name of a stack", b.Stack)
 	}
 	for _, name := range slices.Concat(b.Tags, b.Bases) {
-		if _, err := reference.ParseNormalizedNamed(name); err != nil || image.DigestOf(name) != "" {
+		if _, err := reference.ParseNormalizedNamed(name); err != nil || imagecopy.DigestOf(name) != "" {
 			return b, apierr.Invalid("%.300q is not the tag of an image", name)
 		}
 	}
@@ -56,16 +56,16 @@ func readBuild(r *http.Request) (b ownapi.Build, _ error) {
 		return b, forAdmins(callerOf(r), "stack "+b.Stack)
 	}
 	for _, tag := range b.Tags {
-		if stackimage.StackOf(tag) != b.Stack {
+		if imagename.StackOf(tag) != b.Stack {
 			return b, outsideOfStack(tag)
 		}
 	}
 	var bases []string
 	for _, name := range b.Bases {
-		if own, err := stackimage.In(b.Stack, name); err == nil {
+		if own, err := imagename.In(b.Stack, name); err == nil {
 			bases = append(bases, own)
 		}
-		if shared, err := stackimage.Shared(name); err == nil {
+		if shared, err := imagename.Shared(name); err == nil {
 			bases = append(bases, shared)
 		}
 	}
@@ -74,7 +74,7 @@ func readBuild(r *http.Request) (b ownapi.Build, _ error) {
 }
 
 // readDeployBuild is readBuild for a build of a deploy.
-func readDeployBuild(r *http.Request) (ownapi.Build, error) {
+func readDeployBuild(r *http.Request) (api.Build, error) {
 	b, err := readBuild(r)
 	if err == nil && (b.Stack == "" || len(b.Tags) == 0) {
 		return b, apierr.Invalid("the build of a deploy needs a stack and a tag")
@@ -82,7 +82,7 @@ func readDeployBuild(r *http.Request) (ownapi.Build, error) {
 	return b, err
 }
 
-// provideBases answers ownapi.PathBaseImages.
+// provideBases answers api.PathBaseImages.
 func (s *Server) provideBases(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	b, err := readBuild(r)
 	if err != nil {
@@ -118,11 +118,11 @@ func (s *Server) describeAll(ctx context.Context, names []string) []registry.Dis
 	}
 	_ = asking.Wait() // they return no errors
 	return slices.DeleteFunc(found, func(d registry.DistributionInspect) bool {
-		return d.Descriptor.Digest == "" || d.Descriptor.Annotations[ownapi.AnnotationOffSite] != ""
+		return d.Descriptor.Digest == "" || d.Descriptor.Annotations[api.AnnotationOffSite] != ""
 	})
 }
 
-// planBuild answers ownapi.PathPlanBuild.
+// planBuild answers api.PathPlanBuild.
 func (s *Server) planBuild(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	b, err := readDeployBuild(r)
 	if err != nil {
@@ -130,7 +130,7 @@ func (s *Server) planBuild(ctx context.Context, w http.ResponseWriter, r *http.R
 	}
 	v, _ := s.imageRecords()
 	self := s.cfg.Node.Status().NodeID
-	var plan ownapi.BuildPlan
+	var plan api.BuildPlan
 	if n := v.Node(lastBuilder(v, b.Stack)); n != nil && n.ID != self && n.Status.State == swarm.NodeStateReady {
 		plan.NodeID = n.ID
 	}
@@ -158,12 +158,12 @@ func lastBuilder(v state.View, stack string) string {
 }
 
 // sameBuild returns the latest image that was built with the tag and inputs of b, and its name in services.
-func sameBuild(v state.View, b ownapi.Build) (name string, same *state.Image) {
+func sameBuild(v state.View, b api.Build) (name string, same *state.Image) {
 	for _, i := range v.Images() {
 		if len(i.Builds) == 0 || b.Inputs == "" {
 			continue
 		}
-		unique, _ := stackimage.Unique(b.Tags[0], i.ID) // readBuild has checked the tag
+		unique, _ := imagename.Unique(b.Tags[0], i.ID) // readBuild has checked the tag
 		build := i.Builds[unique]
 		if build.Inputs == b.Inputs && (same == nil || build.At.After(same.Builds[name].At)) {
 			name, same = unique, i
@@ -175,23 +175,23 @@ func sameBuild(v state.View, b ownapi.Build) (name string, same *state.Image) {
 // hasBases reports whether a build has started from these base images, or from later ones.
 func hasBases(build state.ImageBuild, bases []registry.DistributionInspect) bool {
 	return !slices.ContainsFunc(bases, func(base registry.DistributionInspect) bool {
-		i := image.Described(base.Descriptor)
+		i := imagecopy.Described(base.Descriptor)
 		mayBeNewer := i.Local || i.Tagged.IsZero() || i.Tagged.After(build.At)
 		return mayBeNewer && !slices.Contains(build.Bases, base.Descriptor.Digest.String())
 	})
 }
 
-// tagBuild answers ownapi.PathTagBuild.
+// tagBuild answers api.PathTagBuild.
 func (s *Server) tagBuild(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	b, err := readDeployBuild(r)
 	if err != nil {
 		return err
 	}
 	id := vars["id"]
-	if image.DigestOf(id) != id {
+	if imagecopy.DigestOf(id) != id {
 		return noSuchImage(id)
 	}
-	unique, err := stackimage.Unique(b.Tags[0], id)
+	unique, err := imagename.Unique(b.Tags[0], id)
 	if err != nil {
 		return apierr.Invalid("%w", err)
 	}
@@ -207,21 +207,21 @@ func (s *Server) tagBuild(ctx context.Context, w http.ResponseWriter, r *http.Re
 	} else if record, err = s.tagOwnBuild(ctx, scopeOf(r), id, b, tags); err != nil {
 		return err
 	}
-	if err := s.recordImage(ctx, ownapi.ImageEvent{Image: record}); err != nil {
+	if err := s.recordImage(ctx, api.ImageEvent{Image: record}); err != nil {
 		return err
 	}
-	return httputils.WriteJSON(w, http.StatusOK, ownapi.TaggedBuild{Name: unique, Platform: record.Platform})
+	return httputils.WriteJSON(w, http.StatusOK, api.TaggedBuild{Name: unique, Platform: record.Platform})
 }
 
 // otherNodesBuild returns the build of an image that was run with the inputs of b, for its stack or its tag, unless
 // this manager has run it and still has the image. i may be nil.
-func (s *Server) otherNodesBuild(ctx context.Context, i *state.Image, b ownapi.Build) (_ state.ImageBuild, found bool) {
+func (s *Server) otherNodesBuild(ctx context.Context, i *state.Image, b api.Build) (_ state.ImageBuild, found bool) {
 	if i == nil || b.Inputs == "" {
 		return state.ImageBuild{}, false
 	}
-	unique, _ := stackimage.Unique(b.Tags[0], i.ID) // readBuild has checked the tag
+	unique, _ := imagename.Unique(b.Tags[0], i.ID) // readBuild has checked the tag
 	for name, build := range i.Builds {
-		isOwners := name == unique || (build.Stack == b.Stack && stackimage.StackOf(name) == stackimage.StackOf(unique))
+		isOwners := name == unique || (build.Stack == b.Stack && imagename.StackOf(name) == imagename.StackOf(unique))
 		if !isOwners || build.Inputs != b.Inputs {
 			continue
 		}
@@ -238,11 +238,11 @@ func (s *Server) otherNodesBuild(ctx context.Context, i *state.Image, b ownapi.B
 // tagOwnBuild gives an image in this node's engine the tags of a build, and returns its record. The first tag is the
 // name for services.
 func (s *Server) tagOwnBuild(
-	ctx context.Context, scope *state.Scope, id string, b ownapi.Build, tags []string,
+	ctx context.Context, scope *state.Scope, id string, b api.Build, tags []string,
 ) (none state.Image, _ error) {
 	built, err := s.findImage(ctx, id)
 	if scope != nil {
-		built, err = s.findOwn(ctx, id, func(name string) bool { return stackimage.StackOf(name) == b.Stack })
+		built, err = s.findOwn(ctx, id, func(name string) bool { return imagename.StackOf(name) == b.Stack })
 	}
 	if err != nil {
 		return none, err

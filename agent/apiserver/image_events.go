@@ -13,12 +13,12 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	dockerimage "github.com/docker/docker/api/types/image"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A manager records what its clients do to the names of images, so that a tag means the same on all managers.
@@ -36,13 +36,13 @@ func (s *Server) imageRecords() (state.View, bool) {
 }
 
 // recordImage has the leader store an event, and waits until this manager's store has it.
-func (s *Server) recordImage(ctx context.Context, event ownapi.ImageEvent) error {
+func (s *Server) recordImage(ctx context.Context, event api.ImageEvent) error {
 	body, err := json.Marshal(event)
 	if err != nil {
 		return err
 	}
 	ctx = context.WithValue(ctx, userKey{}, nil) // the manager vouches for it, not the deployer who has caused it
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, ownapi.PathRecordImage, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, api.PathRecordImage, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (s *Server) recordImage(ctx context.Context, event ownapi.ImageEvent) error
 
 // noteImage is recordImage after something that has happened in any case. Without the record, a tag still means the
 // image that got it last.
-func (s *Server) noteImage(ctx context.Context, event ownapi.ImageEvent) {
+func (s *Server) noteImage(ctx context.Context, event api.ImageEvent) {
 	if err := s.recordImage(context.WithoutCancel(ctx), event); err != nil {
 		s.log.Warn("record an image", "image", event.Image.Names, "err", err)
 	}
@@ -79,8 +79,8 @@ func (s *Server) ownImage(i dockerimage.InspectResponse, origin state.ImageOrigi
 func giveTags(record *state.Image, tags []string) {
 	record.Tags = map[string]time.Time{}
 	for _, tag := range tags {
-		record.Names = append(record.Names, image.Name(tag))
-		record.Tags[image.Name(tag)] = record.At
+		record.Names = append(record.Names, imagecopy.Name(tag))
+		record.Tags[imagecopy.Name(tag)] = record.At
 	}
 }
 
@@ -96,7 +96,7 @@ func (s *Server) noteTagged(ctx context.Context, origin state.ImageOrigin, tags 
 			s.log.Warn("record an image", "image", tag, "err", err)
 			continue
 		}
-		if i.Config != nil && i.Config.Labels[checkout.LabelSwarm] != "" {
+		if i.Config != nil && i.Config.Labels[projectfiles.LabelSwarm] != "" {
 			continue // it carries a project's files, and a secret is its record
 		}
 		record := s.ownImage(i, origin, []string{tag})
@@ -104,7 +104,7 @@ func (s *Server) noteTagged(ctx context.Context, origin state.ImageOrigin, tags 
 		if known != nil && known.Origin == state.ImageDeployBuilt && origin == state.ImageLoaded {
 			record.Origin = state.ImageBuilt // a user's name makes it the user's, but it is still in no registry
 		}
-		s.noteImage(ctx, ownapi.ImageEvent{Image: record})
+		s.noteImage(ctx, api.ImageEvent{Image: record})
 	}
 }
 
@@ -135,7 +135,7 @@ func (s *Server) imageHandler(method, path string) httputils.APIFunc {
 func (s *Server) recordingBuild(build httputils.APIFunc) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		query, origin := r.URL.Query(), state.ImageBuilt
-		if query.Get("buildid") == ownapi.BuildOfDeploy {
+		if query.Get("buildid") == api.BuildOfDeploy {
 			origin = state.ImageDeployBuilt
 			query.Del("buildid")
 			r.URL.RawQuery = query.Encode()
@@ -172,18 +172,18 @@ func (s *Server) afterCreate(ctx context.Context, r *http.Request, _ []string) {
 		s.afterTag(ctx, r, nil)
 		return
 	}
-	tag := image.Name(withTag(from, r))
-	if v, recording := s.imageRecords(); recording && image.DigestOf(tag) == "" && v.Image(tag) != nil {
-		s.noteImage(ctx, ownapi.ImageEvent{Untagged: []string{tag}})
+	tag := imagecopy.Name(withTag(from, r))
+	if v, recording := s.imageRecords(); recording && imagecopy.DigestOf(tag) == "" && v.Image(tag) != nil {
+		s.noteImage(ctx, api.ImageEvent{Untagged: []string{tag}})
 	}
 }
 
 func (s *Server) afterPush(ctx context.Context, name string) {
 	i, err := s.cfg.Engine.ImageInspect(context.WithoutCancel(ctx), name)
 	if v, recording := s.imageRecords(); recording && err == nil && v.Image(i.ID) != nil {
-		s.noteImage(ctx, ownapi.ImageEvent{Image: state.Image{
+		s.noteImage(ctx, api.ImageEvent{Image: state.Image{
 			ID: i.ID, Origin: state.ImageFound, Digests: i.RepoDigests,
-			Repositories: []string{state.RepositoryOf(image.Name(name))},
+			Repositories: []string{state.RepositoryOf(imagecopy.Name(name))},
 		}})
 	}
 }
@@ -204,17 +204,17 @@ func withTag(name string, r *http.Request) string {
 // ends for the whole swarm, on whichever manager it is removed.
 func (s *Server) removeImage(name string) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-		tag := image.Name(name)
+		tag := imagecopy.Name(name)
 		v, recording := s.imageRecords()
-		if !recording || image.DigestOf(tag) != "" || v.Image(tag) == nil {
+		if !recording || imagecopy.DigestOf(tag) != "" || v.Image(tag) == nil {
 			return s.engine.proxy(ctx, w, r, vars)
 		}
-		untag := ownapi.ImageEvent{Untagged: []string{tag}}
-		own, use, err := image.Lookup(ctx, s.cfg.Engine, tag)
+		untag := api.ImageEvent{Untagged: []string{tag}}
+		own, use, err := imagecopy.Lookup(ctx, s.cfg.Engine, tag)
 		if err != nil {
 			return err
 		}
-		if stackimage.IsShared(tag) {
+		if imagename.IsShared(tag) {
 			if err := s.recordImage(ctx, untag); err != nil {
 				return fmt.Errorf("end the sharing of %s: %w", tag, err)
 			}
@@ -286,14 +286,14 @@ func (w *progressWriter) Write(b []byte) (int, error) {
 }
 
 func (w *progressWriter) endLine() {
-	var m image.Message
+	var m imagecopy.Message
 	if json.Unmarshal(w.line, &m) != nil {
 		m.Stream = string(w.line) // Docker's quiet load may answer in plain text
 	}
 	w.failed = w.failed || m.Error != "" || m.ErrorDetail.Message != "" || bytes.HasPrefix(w.line, []byte(`{"error`))
 	if names, isLoaded := strings.CutPrefix(m.Stream, "Loaded image: "); isLoaded {
 		for name := range strings.SplitSeq(strings.TrimSpace(names), ",") { // Podman lists them all
-			if image.DigestOf(name) == "" && len(w.loaded) < ownapi.MaxBuildNames {
+			if imagecopy.DigestOf(name) == "" && len(w.loaded) < api.MaxBuildNames {
 				w.loaded = append(w.loaded, strings.TrimPrefix(name, "docker.io/"))
 			}
 		}

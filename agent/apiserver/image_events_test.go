@@ -21,7 +21,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -125,7 +125,7 @@ func TestImageEventsAreRecorded(t *testing.T) {
 	if got := s.record(idOf("1")); got != nil {
 		t.Fatalf("a failed build is recorded: %+v", got)
 	}
-	s.build(t, `{"stream":"the word \"error\""}`+"\n", ownapi.BuildOfDeploy, "app")
+	s.build(t, `{"stream":"the word \"error\""}`+"\n", api.BuildOfDeploy, "app")
 	if got := s.record("app:latest"); got == nil || got.Origin != state.ImageDeployBuilt ||
 		got.Platform.Architecture != "arm64" || got.NodeID != s.cluster.self {
 		t.Fatalf("after a deploy's build: %+v", got)
@@ -210,7 +210,7 @@ func TestOlderImageIsAskedForOnce(t *testing.T) {
 // Nodes keep a build for its deploy until a service has got it.
 func TestDeployedBuildIsRecorded(t *testing.T) {
 	s := newRecordingSwarm(t)
-	s.build(t, "{}", ownapi.BuildOfDeploy, "app")
+	s.build(t, "{}", api.BuildOfDeploy, "app")
 	if s.record("app:latest").Deployed {
 		t.Error("a build counts as deployed")
 	}
@@ -230,17 +230,17 @@ func TestPlanBuild(t *testing.T) {
 		ID: idOf("2"), Origin: state.ImageDeployBuilt, Names: []string{name}, Tags: map[string]time.Time{name: {}},
 		Builds: map[string]state.ImageBuild{name: {Stack: "shop", NodeID: "other", Inputs: "files"}},
 	}})
-	same := ownapi.Build{Stack: "shop", Tags: []string{"app"}, Inputs: "files", Bases: []string{"base:1"}}
-	check := func(when string, b ownapi.Build, want string) {
+	same := api.Build{Stack: "shop", Tags: []string{"app"}, Inputs: "files", Bases: []string{"base:1"}}
+	check := func(when string, b api.Build, want string) {
 		t.Helper()
-		if plan, err := ownapi.New(s.Client).PlanBuild(t.Context(), b); err != nil || plan.Same != want {
+		if plan, err := api.New(s.Client).PlanBuild(t.Context(), b); err != nil || plan.Same != want {
 			t.Errorf("%s: %+v, %v", when, plan, err)
 		}
 	}
 	check("nothing has changed", same, idOf("2"))
-	check("other files", ownapi.Build{Stack: "shop", Tags: same.Tags, Inputs: "others"}, "")
-	check("another tag", ownapi.Build{Stack: "shop", Tags: []string{"worker"}, Inputs: "files"}, "")
-	tagged, err := ownapi.New(s.Client).TagBuild(t.Context(), idOf("2"), same)
+	check("other files", api.Build{Stack: "shop", Tags: same.Tags, Inputs: "others"}, "")
+	check("another tag", api.Build{Stack: "shop", Tags: []string{"worker"}, Inputs: "files"}, "")
+	tagged, err := api.New(s.Client).TagBuild(t.Context(), idOf("2"), same)
 	if err != nil || tagged.Name != name || s.record("app:latest").ID != idOf("2") {
 		t.Errorf("the other manager's build: %+v, %v", tagged, err)
 	}
@@ -251,11 +251,11 @@ func TestPlanBuild(t *testing.T) {
 // An unchanged build needs no cache, even on the manager that has run it.
 func TestPlanOwnBuild(t *testing.T) {
 	s := newRecordingSwarm(t)
-	api, b := ownapi.New(s.Client), ownapi.Build{Stack: "shop", Tags: []string{"app"}, Inputs: "files"}
-	if _, err := api.TagBuild(t.Context(), idOf("1"), b); err != nil {
+	own, b := api.New(s.Client), api.Build{Stack: "shop", Tags: []string{"app"}, Inputs: "files"}
+	if _, err := own.TagBuild(t.Context(), idOf("1"), b); err != nil {
 		t.Fatal(err)
 	}
-	if plan, err := api.PlanBuild(t.Context(), b); err != nil || plan.Same != idOf("1") {
+	if plan, err := own.PlanBuild(t.Context(), b); err != nil || plan.Same != idOf("1") {
 		t.Errorf("the plan for the same files is %+v, %v, want the same image", plan, err)
 	}
 }
@@ -270,12 +270,12 @@ func TestKnownTag(t *testing.T) {
 		s.cluster.apply(t, state.Op{Action: state.Create, Object: service})
 	}
 
-	api := ownapi.New(s.Client)
-	known, err := api.KnownTag(t.Context(), "acme/web:1")
+	own := api.New(s.Client)
+	known, err := own.KnownTag(t.Context(), "acme/web:1")
 	if err != nil || known.Image == nil || fmt.Sprint(known.WithLogin) != "[private]" {
 		t.Errorf("a build: %+v, %v, want its image and the service private", known, err)
 	}
-	known, err = api.KnownTag(t.Context(), "redis:7")
+	known, err = own.KnownTag(t.Context(), "redis:7")
 	if err != nil || known.Image != nil || len(known.WithLogin) > 0 {
 		t.Errorf("a registry's image: %+v, %v, want nothing", known, err)
 	}
@@ -308,10 +308,10 @@ func TestDeployerBuildsStayInStack(t *testing.T) {
 		}
 	}
 	for name, isVisible := range map[string]bool{own: true, "web:1": false, "meshswarm.alt/shop_eu/web.alt:1": false} {
-		code, answer := s.ci.do(t, "GET "+ownapi.PathKnownTag+"?image="+name, "")
+		code, answer := s.ci.do(t, "GET "+api.PathKnownTag+"?image="+name, "")
 		if code != http.StatusOK || strings.Contains(answer, "Descriptor") != isVisible {
 			t.Errorf("a deployer asks about %s: %d %s, want an image: %t", name, code, answer, isVisible)
 		}
 	}
-	s.ci.want(t, "POST "+ownapi.PathRecordImage, http.StatusForbidden, "for admins")
+	s.ci.want(t, "POST "+api.PathRecordImage, http.StatusForbidden, "for admins")
 }

@@ -10,11 +10,11 @@ import (
 
 	"github.com/docker/docker/api/types/registry"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 const (
@@ -44,14 +44,14 @@ type imageOrigins struct {
 
 // originKey identifies an image in a repository.
 func originKey(name, digest string) string {
-	return state.RepositoryOf(image.Name(name)) + "@" + digest
+	return state.RepositoryOf(imagecopy.Name(name)) + "@" + digest
 }
 
 // recordOf returns the record for what a registry has said about a name, or with a.err for a manager's own image.
 func (o *imageOrigins) recordOf(name string, a registryAnswer) state.Image {
 	record := state.Image{
 		ID: a.found.Descriptor.Digest.String(), Origin: state.ImageFound, At: o.cfg.Now(),
-		Names: []string{image.Name(name)},
+		Names: []string{imagecopy.Name(name)},
 	}
 	if len(a.found.Platforms) == 1 {
 		p := a.found.Platforms[0]
@@ -59,7 +59,7 @@ func (o *imageOrigins) recordOf(name string, a registryAnswer) state.Image {
 	}
 	if a.err == nil {
 		record.Origin = state.ImagePulled
-		record.Repositories = []string{state.RepositoryOf(image.Name(name))}
+		record.Repositories = []string{state.RepositoryOf(imagecopy.Name(name))}
 	}
 	return record
 }
@@ -77,7 +77,7 @@ func (o *imageOrigins) remember(name string, a registryAnswer) {
 
 // take returns and forgets the answer for a service's image.
 func (o *imageOrigins) take(name string) (state.Image, bool) {
-	key := originKey(name, image.DigestOf(name))
+	key := originKey(name, imagecopy.DigestOf(name))
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	record, found := o.resolved[key]
@@ -116,13 +116,13 @@ func (o *imageOrigins) round(ctx context.Context, v state.View, now time.Time) {
 			if known != nil {
 				news.ID = known.ID
 			}
-			o.noteImage(ctx, ownapi.ImageEvent{Image: news})
+			o.noteImage(ctx, api.ImageEvent{Image: news})
 			continue
 		}
 		if leads && known.Unpushed(name) && !known.Deployed {
-			o.noteImage(ctx, ownapi.ImageEvent{Image: state.Image{ID: known.ID, Origin: known.Origin, Deployed: true}})
+			o.noteImage(ctx, api.ImageEvent{Image: state.Image{ID: known.ID, Origin: known.Origin, Deployed: true}})
 		}
-		if known != nil || stackimage.IsReserved(name) {
+		if known != nil || imagename.IsReserved(name) {
 			continue
 		}
 		since, seen := o.unknown[name]
@@ -148,7 +148,7 @@ func servicesImages(v state.View) (names []string) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	for i, name := range names {
-		names[i] = image.Name(name)
+		names[i] = imagecopy.Name(name)
 	}
 	return names
 }
@@ -158,7 +158,7 @@ func (o *imageOrigins) findOut(ctx context.Context, v state.View, name string) {
 	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
 	own := o.describeAll(ctx, []string{name})
-	a := registryAnswer{err: image.ErrNowhere}
+	a := registryAnswer{err: imagecopy.ErrNowhere}
 	if len(own) == 0 || !isMadeInSwarm(name, own[0]) {
 		m, _ := o.cfg.Member()
 		a = o.askWithLogins(ctx, m.AskRegistry, "", name, "", storedLogins(v, name))
@@ -170,15 +170,15 @@ func (o *imageOrigins) findOut(ctx context.Context, v state.View, name string) {
 		a.found = own[0]
 	}
 	record := o.recordOf(name, a)
-	if pinned := image.DigestOf(name); pinned != "" {
+	if pinned := imagecopy.DigestOf(name); pinned != "" {
 		record.ID = pinned
 	}
-	o.noteImage(ctx, ownapi.ImageEvent{Image: record})
+	o.noteImage(ctx, api.ImageEvent{Image: record})
 }
 
 // isMadeInSwarm reports whether a service's image, which a manager has described, was built or loaded. A copy of a
 // pulled image looks like that, too, but its ID is not the digest that the service is pinned to.
 func isMadeInSwarm(name string, described registry.DistributionInspect) bool {
-	i, id := image.Described(described.Descriptor), described.Descriptor.Digest.String()
-	return stackimage.IsUnique(name, id) || (i.Local && strings.HasSuffix(name, "@"+id))
+	i, id := imagecopy.Described(described.Descriptor), described.Descriptor.Digest.String()
+	return imagename.IsUnique(name, id) || (i.Local && strings.HasSuffix(name, "@"+id))
 }

@@ -8,16 +8,16 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/registry"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
-// knownTag answers ownapi.PathKnownTag.
+// knownTag answers api.PathKnownTag.
 func (s *Server) knownTag(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
-	name := r.URL.Query().Get(ownapi.ParamImage)
+	name := r.URL.Query().Get(api.ParamImage)
 	if _, err := reference.ParseNormalizedNamed(name); err != nil {
 		return apierr.Invalid("%.300q is not the name of an image: %w", name, err)
 	}
@@ -26,7 +26,7 @@ func (s *Server) knownTag(ctx context.Context, w http.ResponseWriter, r *http.Re
 		return apierr.Unavailable("this node is not a swarm manager: run the command on one")
 	}
 
-	var known ownapi.KnownTag
+	var known api.KnownTag
 	scope := scopeOf(r)
 	if found, err := s.describeInSwarm(ctx, v, scope, name); err == nil {
 		known.Image = &found
@@ -49,7 +49,7 @@ func (s *Server) describeInSwarm(
 	switch {
 	case m.DescribeImage == nil:
 		return none, noSuchImage(name)
-	case scope != nil && stackimage.IsReserved(name):
+	case scope != nil && imagename.IsReserved(name):
 		return s.resolveInStacks(ctx, scope.HasStack, name, "")
 	case scope != nil:
 		return s.describeShared(ctx, name)
@@ -60,7 +60,7 @@ func (s *Server) describeInSwarm(
 		return none, err
 	}
 	const withheld = false
-	if image.DigestOf(name) == "" && !standsIn(ctx, m, v, name, &found.Descriptor, withheld) {
+	if imagecopy.DigestOf(name) == "" && !standsIn(ctx, m, v, name, &found.Descriptor, withheld) {
 		return none, noSuchImage(name)
 	}
 	return found, nil

@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -25,7 +25,7 @@ func TestMoveIngress(t *testing.T) {
 	}
 	fc.change(t, in)
 	fc.change(t, node)
-	want := []ownapi.Overlap{{Network: "ingress", Ingress: true, Subnet: "10.0.0.0/20", Node: "node2",
+	want := []api.Overlap{{Network: "ingress", Ingress: true, Subnet: "10.0.0.0/20", Node: "node2",
 		Route: "10.0.0.0/24"}}
 	if got := control.SwarmOverlaps(fc.store.View()); !slices.Equal(got, want) {
 		t.Errorf("overlaps: %+v", got)
@@ -45,7 +45,7 @@ func TestMoveIngress(t *testing.T) {
 	fc.change(t, stuck)
 	move := func(subnet string, status int, says string) {
 		t.Helper()
-		code, _, text := raw(t, socketOf(c), http.MethodPost, ownapi.PathMoveIngress+"?subnet="+subnet, "")
+		code, _, text := raw(t, socketOf(c), http.MethodPost, api.PathMoveIngress+"?subnet="+subnet, "")
 		if code != status || !strings.Contains(text, says) {
 			t.Errorf("to %q: %d %s, want %d %s", subnet, code, text, status, says)
 		}

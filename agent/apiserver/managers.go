@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/state"
@@ -23,11 +23,11 @@ const (
 	maxManagerProbe     = 4 << 10
 )
 
-// probeManagers answers ownapi.PathManagers: which voting managers run, and how well they keep up. It needs neither a
+// probeManagers answers api.PathManagers: which voting managers run, and how well they keep up. It needs neither a
 // leader nor a store. To another manager, it describes only this one.
 func (s *Server) probeManagers(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	st := s.cfg.Node.Status()
-	self := ownapi.ManagerProbe{ID: st.NodeID, Hostname: st.Hostname, Answers: true, Pace: control.PaceOf(st)}
+	self := api.ManagerProbe{ID: st.NodeID, Hostname: st.Hostname, Answers: true, Pace: control.PaceOf(st)}
 	if isForwarded(ctx) {
 		return httputils.WriteJSON(w, http.StatusOK, self)
 	}
@@ -36,7 +36,7 @@ func (s *Server) probeManagers(ctx context.Context, w http.ResponseWriter, _ *ht
 	if st.Raft != nil && member.Forward != nil {
 		voters = slices.DeleteFunc(st.Raft.Members(), func(m state.Member) bool { return !m.Voter })
 	}
-	probes := make([]ownapi.ManagerProbe, len(voters))
+	probes := make([]api.ManagerProbe, len(voters))
 	var asking sync.WaitGroup
 	for i, m := range voters {
 		if m.ID == self.ID {
@@ -44,7 +44,7 @@ func (s *Server) probeManagers(ctx context.Context, w http.ResponseWriter, _ *ht
 			continue
 		}
 		if member.IsOldManager != nil && member.IsOldManager(m.Addr) {
-			probes[i] = ownapi.ManagerProbe{ID: m.ID, OldAt: m.Addr}
+			probes[i] = api.ManagerProbe{ID: m.ID, OldAt: m.Addr}
 			continue
 		}
 		asking.Go(func() { probes[i] = probeManager(ctx, member.Forward, m) })
@@ -53,12 +53,12 @@ func (s *Server) probeManagers(ctx context.Context, w http.ResponseWriter, _ *ht
 	return httputils.WriteJSON(w, http.StatusOK, probes)
 }
 
-func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) ownapi.ManagerProbe {
-	silent := ownapi.ManagerProbe{ID: m.ID}
+func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) api.ManagerProbe {
+	silent := api.ManagerProbe{ID: m.ID}
 	// A starved manager must not take its own delay for the absence of the others.
 	ctx, cancel := lag.Process.WithTimeout(ctx, managerProbeTimeout)
 	defer cancel()
-	url := "https://" + m.Addr + ForwardPrefix + ownapi.PathManagers
+	url := "https://" + m.Addr + ForwardPrefix + api.PathManagers
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil || m.Addr == "" {
 		return silent
@@ -68,7 +68,7 @@ func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) ow
 		return silent
 	}
 	defer resp.Body.Close()
-	var probe ownapi.ManagerProbe
+	var probe api.ManagerProbe
 	err = json.NewDecoder(io.LimitReader(resp.Body, maxManagerProbe)).Decode(&probe)
 	if err != nil || probe.ID != m.ID { // another manager may have its address now
 		return silent

@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -29,11 +29,11 @@ func TestOldManagersAreNamed(t *testing.T) {
 	}
 	_, c := start(t, Config{Node: node, Member: memberWith(member)})
 
-	got, err := ownapi.New(c).Managers(t.Context())
+	got, err := api.New(c).Managers(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]ownapi.ManagerProbe{{ID: "old", OldAt: oldAddr}, {ID: "down"}}, got); diff != "" {
+	if diff := cmp.Diff([]api.ManagerProbe{{ID: "old", OldAt: oldAddr}, {ID: "down"}}, got); diff != "" {
 		t.Errorf("the managers (-want +got):\n%s", diff)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -22,7 +22,7 @@ const taskCheck = 2 * time.Second
 // one of the tasks, through the task proxy. So it reaches nothing but tasks.
 type networkProxy struct{ s *Server }
 
-// resolve answers ownapi.PathResolve.
+// resolve answers api.PathResolve.
 func (p networkProxy) resolve(_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	_, v, err := p.s.backend.View()
 	if err != nil {
@@ -40,7 +40,7 @@ func (p networkProxy) resolve(_ context.Context, w http.ResponseWriter, r *http.
 	case m.Resolve == nil:
 		return apierr.Unavailable("this node is in no swarm")
 	}
-	targets := []ownapi.Target{}
+	targets := []api.Target{}
 	if name := r.FormValue("name"); name != "" {
 		found, known := m.Resolve(v, n.ID, name)
 		if !known {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -77,8 +77,8 @@ func TestProxiedAddress(t *testing.T) {
 func TestResolveInUnknownNetwork(t *testing.T) {
 	fc := newFakeCluster(t)
 	_, c := start(t, Config{Node: managerNode(fc), Member: memberWith(Member{
-		Resolve: func(state.View, string, string) ([]ownapi.Target, bool) { return nil, true },
+		Resolve: func(state.View, string, string) ([]api.Target, bool) { return nil, true },
 	})})
-	_, err := ownapi.New(c).Resolve(t.Context(), "none", "")
+	_, err := api.New(c).Resolve(t.Context(), "none", "")
 	wantText(t, err, "no network none")
 }

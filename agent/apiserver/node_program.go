@@ -8,17 +8,17 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 )
 
 // Upgrader replaces the program of this node. Its errors have the classes of errdefs.
 type Upgrader interface {
-	Program(ctx context.Context, inspect bool) (ownapi.Program, error)
+	Program(ctx context.Context, inspect bool) (api.Program, error)
 	ReceiveProgram(sum string, r io.Reader) error
 	RemovePrograms() error
 	// Upgrade returns when the upgrade has begun. Program reports its outcome.
-	Upgrade(ctx context.Context, u ownapi.Upgrade) error
+	Upgrade(ctx context.Context, u api.Upgrade) error
 }
 
 var errNoUpgrader = apierr.NotSupported("this node was not started by `meshswarm up`, and cannot replace its program")
@@ -51,8 +51,8 @@ func (s *Server) serveUpgrade(ctx context.Context, w http.ResponseWriter, r *htt
 		return errNoUpgrader
 	}
 	query := r.URL.Query()
-	u := ownapi.Upgrade{SHA256: query.Get("sha256"), Timeout: ownapi.DefaultUpgradeTimeout,
-		DrainTimeout: ownapi.DefaultDrainTimeout}
+	u := api.Upgrade{SHA256: query.Get("sha256"), Timeout: api.DefaultUpgradeTimeout,
+		DrainTimeout: api.DefaultDrainTimeout}
 	for name, to := range map[string]*time.Duration{"timeout": &u.Timeout, "drain-timeout": &u.DrainTimeout} {
 		var err error
 		if query.Has(name) {

@@ -12,18 +12,18 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 )
 
 type fakeUpgrader struct {
 	mu       sync.Mutex
 	received int64
-	request  ownapi.Upgrade
+	request  api.Upgrade
 }
 
-func (u *fakeUpgrader) Program(context.Context, bool) (ownapi.Program, error) {
-	return ownapi.Program{}, nil
+func (u *fakeUpgrader) Program(context.Context, bool) (api.Program, error) {
+	return api.Program{}, nil
 }
 
 func (u *fakeUpgrader) RemovePrograms() error { return nil }
@@ -35,7 +35,7 @@ func (u *fakeUpgrader) ReceiveProgram(_ string, r io.Reader) (err error) {
 	return err
 }
 
-func (u *fakeUpgrader) Upgrade(_ context.Context, r ownapi.Upgrade) error {
+func (u *fakeUpgrader) Upgrade(_ context.Context, r api.Upgrade) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.request = r
@@ -97,8 +97,8 @@ func TestUpgradeRequests(t *testing.T) {
 		}
 	}
 	stop()
-	if u.received != maxBody+1 || u.request != (ownapi.Upgrade{SHA256: "x",
-		Timeout: ownapi.DefaultUpgradeTimeout}) {
+	if u.received != maxBody+1 || u.request != (api.Upgrade{SHA256: "x",
+		Timeout: api.DefaultUpgradeTimeout}) {
 		t.Errorf("%d bytes, %+v", u.received, u.request)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
@@ -36,33 +36,33 @@ func linger(w http.ResponseWriter, r *http.Request) (done func()) {
 // nodeHandler answers a request about this node itself.
 type nodeHandler func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 
-// nodeHandler returns the handler of a route below ownapi.PathNode, nil if there is none. A node serves the same
+// nodeHandler returns the handler of a route below api.PathNode, nil if there is none. A node serves the same
 // routes to managers without that prefix, beside the task proxy.
 func (s *Server) nodeHandler(path string) nodeHandler {
 	switch path {
-	case ownapi.PathNodeLog:
+	case api.PathNodeLog:
 		return s.serveLog
-	case ownapi.PathNodeLogs:
+	case api.PathNodeLogs:
 		return s.serveNodeLogs
-	case ownapi.PathNodeRefusals:
+	case api.PathNodeRefusals:
 		return s.serveRefusals
-	case ownapi.PathNodeAudit:
+	case api.PathNodeAudit:
 		return s.serveAudit
-	case ownapi.PathNodeProgram:
+	case api.PathNodeProgram:
 		return s.serveProgram
-	case ownapi.PathNodeUpgrade:
+	case api.PathNodeUpgrade:
 		return s.serveUpgrade
-	case ownapi.PathNodeCheck:
+	case api.PathNodeCheck:
 		return s.serveCheck
-	case ownapi.PathNodeDoctor:
+	case api.PathNodeDoctor:
 		return s.serveDoctor
-	case ownapi.PathNodeDF:
+	case api.PathNodeDF:
 		return s.serveDiskUsage
-	case ownapi.PathNodeRehearse:
+	case api.PathNodeRehearse:
 		return s.serveRehearse
-	case ownapi.PathNodePrune:
+	case api.PathNodePrune:
 		return s.servePrune
-	case ownapi.PathNodeExport, ownapi.PathNodeImport:
+	case api.PathNodeExport, api.PathNodeImport:
 		return func(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 			if m, _ := s.cfg.Member(); m.VolumeArchive != nil {
 				return m.VolumeArchive(ctx, w, r)
@@ -73,10 +73,10 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 	return nil
 }
 
-// serveCheck answers ownapi.PathNodeCheck.
+// serveCheck answers api.PathNodeCheck.
 func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	var check state.NodeCheck
-	if err := jsonbody.Decode(r.Body, ownapi.MaxCheck, &check); err != nil {
+	if err := jsonbody.Decode(r.Body, api.MaxCheck, &check); err != nil {
 		return apierr.Invalid("the check: %w", err)
 	}
 	m, _ := s.cfg.Member()
@@ -91,7 +91,7 @@ func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.
 	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
-// serveDoctor answers ownapi.PathNodeDoctor.
+// serveDoctor answers api.PathNodeDoctor.
 func (s *Server) serveDoctor(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
 	if s.cfg.Doctor == nil {
 		return apierr.Unavailable("this node was not started by `meshswarm up`, and cannot check its machine")
@@ -130,7 +130,7 @@ func (s *Server) onNode(path, ifDown string) httputils.APIFunc {
 			return apierr.NotSupported("%s needs %s on node %s: run `meshswarm upgrade`", needed, needed.Release(),
 				n.Name())
 		default:
-			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, ownapi.PathNode))
+			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, api.PathNode))
 		}
 	}
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // volumeCall calls one of the routes for the volumes of all nodes.
 func volumeCall(
 	t *testing.T, c *client.Client, method, path string, query url.Values, body string,
-) (ownapi.VolumeList, int, string) {
+) (api.VolumeList, int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://x/meshswarm/volumes"+path+"?"+query.Encode(),
 		bytes.NewReader([]byte(body)))
@@ -38,12 +38,12 @@ func volumeCall(
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out ownapi.VolumeList
+	var out api.VolumeList
 	_ = json.Unmarshal(text, &out)
 	return out, resp.StatusCode, string(text)
 }
 
-func volumeNames(l ownapi.VolumeList) string {
+func volumeNames(l api.VolumeList) string {
 	var names []string
 	for _, v := range l.Volumes {
 		names = append(names, fmt.Sprintf("%s/%s", v.Node, v.Name))

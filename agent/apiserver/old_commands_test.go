@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -72,7 +72,7 @@ func TestOldCommandChangesNothing(t *testing.T) {
 	wantText(t, err, installAdvice)
 	_, err = old.ServiceCreate(ctx, spec("web"), swarm.ServiceCreateOptions{})
 	wantText(t, err, installAdvice)
-	_, err = ownapi.New(old).SubmitDeploy(ctx, "shop", deployOf(stackSpec("shop", "web")))
+	_, err = api.New(old).SubmitDeploy(ctx, "shop", deployOf(stackSpec("shop", "web")))
 	wantText(t, err, installAdvice)
 	_, err = old.Ping(ctx)
 	wantText(t, err, installAdvice)

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"golang.org/x/sys/unix"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 )
@@ -25,7 +25,7 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 	}
 	// Go programs raise the soft limit to the hard one.
 	st := s.cfg.Node.Status()
-	m := ownapi.Machine{
+	m := api.Machine{
 		DataDir:    s.cfg.DataDir,
 		OpenFiles:  limit.Max,
 		NoLeader:   st.NoLeader,
@@ -47,14 +47,14 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 }
 
 func (s *Server) engineAddr(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	return httputils.WriteJSON(w, http.StatusOK, ownapi.EngineAddr{Addr: s.cfg.Engine.DaemonHost()})
+	return httputils.WriteJSON(w, http.StatusOK, api.EngineAddr{Addr: s.cfg.Engine.DaemonHost()})
 }
 
 // down stops the node and its tasks; Docker's API has no such request.
 func (s *Server) down(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	switch err := s.cfg.Node.Down(context.WithoutCancel(ctx)); {
 	case errors.Is(err, control.ErrStillRunning), errors.Is(err, control.ErrUnsent):
-		return httputils.WriteJSON(w, http.StatusOK, ownapi.DownResponse{Warning: err.Error()})
+		return httputils.WriteJSON(w, http.StatusOK, api.DownResponse{Warning: err.Error()})
 	case err != nil:
 		return err
 	}
@@ -64,9 +64,9 @@ func (s *Server) down(ctx context.Context, w http.ResponseWriter, _ *http.Reques
 
 // probePeers answers GET /meshswarm/peers: which other nodes this one reaches through the mesh.
 func (s *Server) probePeers(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
-	probes := []ownapi.PeerProbe{}
+	probes := []api.PeerProbe{}
 	if m, _ := s.cfg.Member(); m.Dialer != nil {
-		o := ownapi.ProbeOptions{Node: r.FormValue("node"), Measure: httputils.BoolValue(r, "measure")}
+		o := api.ProbeOptions{Node: r.FormValue("node"), Measure: httputils.BoolValue(r, "measure")}
 		probes = append(probes, m.Dialer.ProbePeers(ctx, o)...)
 	}
 	return httputils.WriteJSON(w, http.StatusOK, probes)
@@ -74,7 +74,7 @@ func (s *Server) probePeers(ctx context.Context, w http.ResponseWriter, r *http.
 
 // probeCA answers GET /meshswarm/authority.
 func (s *Server) probeCA(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	var probe ownapi.CAProbe
+	var probe api.CAProbe
 	if m, _ := s.cfg.Member(); m.Authority != nil {
 		probe = m.Authority.ProbeCA(ctx)
 	}
@@ -117,19 +117,19 @@ func (s *Server) digest(_ context.Context, w http.ResponseWriter, _ *http.Reques
 		return err
 	}
 	return httputils.WriteJSON(w, http.StatusOK,
-		ownapi.StateDigest{Index: v.Index(), SHA256: hex.EncodeToString(sum.Sum(nil))})
+		api.StateDigest{Index: v.Index(), SHA256: hex.EncodeToString(sum.Sum(nil))})
 }
 
 func (s *Server) dryRun(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-	var req ownapi.DryRunRequest
+	var req api.DryRunRequest
 	if err := peek(r, &req); err != nil {
 		return err
 	}
 	if !isForwarded(ctx) {
-		var answer ownapi.DryRunResponse
+		var answer api.DryRunResponse
 		for i, c := range req.Changes {
 			if name := createdNetwork(c); name != "" && s.engine.localNetwork(name) {
-				answer.Refused = append(answer.Refused, ownapi.NewRefusal(i, control.NameTaken(name)))
+				answer.Refused = append(answer.Refused, api.NewRefusal(i, control.NameTaken(name)))
 			}
 		}
 		if len(answer.Refused) > 0 {
@@ -147,7 +147,7 @@ func (s *Server) dryRun(ctx context.Context, w http.ResponseWriter, r *http.Requ
 }
 
 // createdNetwork returns the name of the network that a change creates.
-func createdNetwork(c ownapi.Change) string {
+func createdNetwork(c api.Change) string {
 	var spec struct{ Name string }
 	if c.Do != "create" || c.Kind != "network" || json.Unmarshal(c.Spec, &spec) != nil {
 		return ""

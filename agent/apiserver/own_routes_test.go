@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -60,7 +60,7 @@ func TestOwnClientRequests(t *testing.T) {
 	s, node := start(t, Config{Node: &fakeNode{}})
 	missing, ctx := ownRoutes(s), t.Context()
 	var sent string
-	c := ownapi.Client{Node: node, Send: func(r *http.Request) (*http.Response, error) {
+	c := api.Client{Node: node, Send: func(r *http.Request) (*http.Response, error) {
 		sent = r.Method + " " + strings.TrimPrefix(r.URL.RequestURI(), "/meshswarm")
 		if r.Body != nil {
 			body, _ := io.ReadAll(r.Body)
@@ -80,7 +80,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /logs?grep=a":                  func() { c.Logs(ctx, "", map[string][]string{"grep": {"a"}}) },
 		"GET /stacks/shop/logs?tail=1":      func() { c.Logs(ctx, "shop", map[string][]string{"tail": {"1"}}) },
 		"GET /engine":                       func() { c.Engine(ctx) },
-		"GET /peers?measure=1&node=n":       func() { c.Peers(ctx, ownapi.ProbeOptions{Node: "n", Measure: true}) },
+		"GET /peers?measure=1&node=n":       func() { c.Peers(ctx, api.ProbeOptions{Node: "n", Measure: true}) },
 		"GET /authority":                    func() { c.Authority(ctx) },
 		"GET /managers":                     func() { c.Managers(ctx) },
 		"POST /down":                        func() { c.Down(ctx) },
@@ -100,7 +100,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /nodes/n/prune?all=1":         func() { c.PruneNode(ctx, "n", true) },
 		"GET /nodes/n/doctor":               func() { c.Doctor(ctx, "n") },
 		`POST /nodes/n/check {}`:            func() { _, _ = c.CheckNode(ctx, "n", state.NodeCheck{}) },
-		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, ownapi.DryRunRequest{}) },
+		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, api.DryRunRequest{}) },
 		"GET /services/web/explain":         func() { c.Explain(ctx, "web") },
 		"GET /services/web/egress":          func() { c.Egress(ctx, "web") },
 		"GET /runs":                         func() { c.Runs(ctx) },
@@ -119,7 +119,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /volumes/prune" + filter:     func() { c.PruneVolumes(ctx, named) },
 		"GET /stacks/s/volumes":            func() { c.StackVolumes(ctx, "s") },
 		"POST /stacks/s/discard null":      func() { c.DiscardVolumes(ctx, "s", nil) },
-		"POST /access/ada/update {}":       func() { c.UpdateUser(ctx, "ada", ownapi.AccessUpdate{}) },
+		"POST /access/ada/update {}":       func() { c.UpdateUser(ctx, "ada", api.AccessUpdate{}) },
 		"DELETE /volumes/v?force=1&node=n": func() { c.RemoveVolume(ctx, "v", "n", true) },
 		"GET /webhooks":                    func() { c.Webhooks(ctx) },
 		"POST /webhooks/ops/test":          func() { c.TestWebhook(ctx, "ops") },
@@ -135,26 +135,26 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
 		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
 
-		"POST /images/plan {}":      func() { _, _ = c.PlanBuild(ctx, ownapi.Build{}) },
+		"POST /images/plan {}":      func() { _, _ = c.PlanBuild(ctx, api.Build{}) },
 		"GET /images/known?image=i": func() { _, _ = c.KnownTag(ctx, "i") },
-		"POST /images/bases {}":     func() { _ = c.ProvideBases(ctx, ownapi.Build{}) },
-		"POST /images/i/tag {}":     func() { _, _ = c.TagBuild(ctx, "i", ownapi.Build{}) },
+		"POST /images/bases {}":     func() { _ = c.ProvideBases(ctx, api.Build{}) },
+		"POST /images/i/tag {}":     func() { _, _ = c.TagBuild(ctx, "i", api.Build{}) },
 
 		"GET /networks/n/resolve?name=db": func() { c.Resolve(ctx, "n", "db") },
 
 		"GET /stacks/s/progress?from=2&number=1": func() { c.DeployProgress(ctx, "s", 1, 2, false) },
-		"POST /stacks/s/check {}":                func() { c.CheckStack(ctx, "s", ownapi.StackCheck{}) },
+		"POST /stacks/s/check {}":                func() { c.CheckStack(ctx, "s", api.StackCheck{}) },
 		`POST /stacks/s/submit {"Services":null,"Listed":null}`: func() {
-			c.SubmitDeploy(ctx, "s", ownapi.DeployRequest{})
+			c.SubmitDeploy(ctx, "s", api.DeployRequest{})
 		},
 
 		"POST /stacks/s/stop?force=1":      func() { c.StopStack(ctx, "s", true) },
 		"POST /stacks/s/start":             func() { c.StartStack(ctx, "s") },
 		"GET /stacks/s/history":            func() { c.Deploys(ctx, "s") },
 		"DELETE /stacks/s/history":         func() { c.RemoveDeploys(ctx, "s") },
-		"POST /services/web/command {}":    func() { c.CreateOneOff(ctx, "web", ownapi.OneOffSpec{}) },
+		"POST /services/web/command {}":    func() { c.CreateOneOff(ctx, "web", api.OneOffSpec{}) },
 		"POST /services/web/login?image=i": func() { c.RenewLogin(ctx, "web", "i", "") },
-		"POST /services/web/files {}":      func() { c.CreateFiles(ctx, "web", ownapi.FilesSpec{}) },
+		"POST /services/web/files {}":      func() { c.CreateFiles(ctx, "web", api.FilesSpec{}) },
 		"POST /commands/t/start":           func() { c.StartOneOff(ctx, "t") },
 		"DELETE /commands/t":               func() { c.RemoveOneOff(ctx, "t") },
 		"POST /commands/t/stop":            func() { c.StopOneOff(ctx, "t") },
@@ -168,7 +168,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /volumes/v/restore?id=i":              func() { c.RestoreVolume(ctx, "v", "i") },
 		"POST /volumes/v/snapshots":                 func() { c.TakeSnapshot(ctx, "v") },
 		"DELETE /volumes/v/snapshots?id=i":          func() { c.RemoveSnapshot(ctx, "v", "i") },
-		`POST /backups {"Store":"","Key":null}`:     func() { c.KeepBackups(ctx, ownapi.BackupSetting{}) },
+		`POST /backups {"Store":"","Key":null}`:     func() { c.KeepBackups(ctx, api.BackupSetting{}) },
 		"DELETE /backups":                           func() { c.StopBackups(ctx) },
 		"POST /backups/verify":                      func() { c.VerifyBackups(ctx, func(string) {}) },
 		`POST /backups/take-over`:                   func() { c.TakeOver(ctx) },
@@ -176,18 +176,18 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /volumes/v/spare?id=i":                func() { c.SpareSnapshot(ctx, "v", "i") },
 
 		`POST /webhooks/create {"Name":"ops","URL":"u","Type":""}`: func() {
-			c.CreateWebhook(ctx, ownapi.WebhookSpec{Name: "ops", URL: "u"})
+			c.CreateWebhook(ctx, api.WebhookSpec{Name: "ops", URL: "u"})
 		},
 		"GET /volumes/v/set":          func() { c.VolumeSet(ctx, "v") },
 		"POST /volumes/v/move?to=n":   func() { c.MoveVolume(ctx, "v", "n") },
 		"DELETE /volumes/v/move":      func() { c.CancelMove(ctx, "v") },
-		"POST /volumes/v/failover {}": func() { c.FailOver(ctx, "v", ownapi.Failover{}) },
+		"POST /volumes/v/failover {}": func() { c.FailOver(ctx, "v", api.Failover{}) },
 
 		`POST /volumes/create?node=n {"Name":"v"}`: func() {
 			c.CreateVolume(ctx, "n", volume.CreateOptions{Name: "v"})
 		},
 		"POST /nodes/n/upgrade?drain-timeout=0s&sha256=s&timeout=5s": func() {
-			c.Upgrade(ctx, "n", ownapi.Upgrade{SHA256: "s", Timeout: 5 * time.Second})
+			c.Upgrade(ctx, "n", api.Upgrade{SHA256: "s", Timeout: 5 * time.Second})
 		},
 	} {
 		call()
@@ -199,9 +199,9 @@ func TestOwnClientRequests(t *testing.T) {
 	if !strings.HasPrefix(sent, `POST /access/create {"Name":"ada"`) {
 		t.Errorf("sent %s", sent)
 	}
-	delete(missing, "POST "+ownapi.PathRecordImage) // only managers call it
+	delete(missing, "POST "+api.PathRecordImage) // only managers call it
 	for route := range missing {
-		if !strings.HasSuffix(route, ownapi.PathTask) { // the client's own tests have it
+		if !strings.HasSuffix(route, api.PathTask) { // the client's own tests have it
 			t.Errorf("the client has no method for %s", route)
 		}
 	}

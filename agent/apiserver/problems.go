@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
@@ -25,7 +25,7 @@ func SwarmReader(s *Server) func(context.Context) (health.Swarm, error) {
 		if err != nil {
 			return health.Swarm{}, err
 		}
-		return health.Read(ctx, storeLists{s.backend}, ownapi.Client{Node: node, Send: self.RoundTrip}, nil)
+		return health.Read(ctx, storeLists{s.backend}, api.Client{Node: node, Send: self.RoundTrip}, nil)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -22,16 +22,16 @@ import (
 // measured is a StatsSource of which only Stats may be called.
 type measured struct{ StatsSource }
 
-func (measured) Stats() ownapi.Stats { return ownapi.Stats{Time: time.Now()} }
+func (measured) Stats() api.Stats { return api.Stats{Time: time.Now()} }
 
 func TestWebhooks(t *testing.T) {
 	fc := newFakeCluster(t)
 	s, c := start(t, Config{
 		Node: managerNode(fc), Member: memberWith(Member{Stats: func() StatsSource { return measured{} }}),
 	})
-	own := ownapi.New(c)
+	own := api.New(c)
 	add := func(name, address string) error {
-		_, err := own.CreateWebhook(t.Context(), ownapi.WebhookSpec{Name: name, URL: address, Type: state.WebhookJSON})
+		_, err := own.CreateWebhook(t.Context(), api.WebhookSpec{Name: name, URL: address, Type: state.WebhookJSON})
 		return err
 	}
 	const address = "https://example.com/token"
@@ -50,7 +50,7 @@ func TestWebhooks(t *testing.T) {
 	refused(add("ops0", address), "already")
 	refused(add("more", address), "limit")
 	refused(own.RemoveWebhook(t.Context(), "more"), "there is no webhook more")
-	for _, path := range []string{ownapi.PathWebhooks, ownapi.PathStats, "/swarm"} {
+	for _, path := range []string{api.PathWebhooks, api.PathStats, "/swarm"} {
 		if code, _, text := raw(t, socketOf(c), "GET", path, ""); code != 200 || strings.Contains(text, "example.com") {
 			t.Errorf("%s: %d %s", path, code, text)
 		}
@@ -75,8 +75,8 @@ func TestWebhookTestIsRecorded(t *testing.T) {
 	_, c := start(t, Config{Node: managerNode(fc), Member: memberWith(Member{
 		TestWebhook: func(context.Context, state.View, state.Webhook) error { return <-outcomes },
 	})})
-	own := ownapi.New(c)
-	spec := ownapi.WebhookSpec{Name: "ops", URL: "https://example.com/token", Type: state.WebhookJSON}
+	own := api.New(c)
+	spec := api.WebhookSpec{Name: "ops", URL: "https://example.com/token", Type: state.WebhookJSON}
 	if _, err := own.CreateWebhook(t.Context(), spec); err != nil {
 		t.Fatal(err)
 	}

@@ -12,10 +12,10 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A deploy compares a checkout with the deployed version of each project path, and takes from that version the
@@ -50,7 +50,7 @@ func (s *Server) projectArchive(ctx context.Context, r *http.Request, id string)
 	}, nil
 }
 
-// listProjectFiles answers GET ownapi.PathSecretFiles.
+// listProjectFiles answers GET api.PathSecretFiles.
 func (s *Server) listProjectFiles(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
@@ -63,14 +63,14 @@ func (s *Server) listProjectFiles(
 	defer writer.Wait()
 	defer archive.Close()
 	writer.Go(func() { sink.CloseWithError(write(nil, sink)) })
-	files, err := checkout.Read(archive)
+	files, err := projectfiles.Read(archive)
 	if err != nil {
 		return err
 	}
 	return httputils.WriteJSON(w, http.StatusOK, files)
 }
 
-// readProjectFiles answers POST ownapi.PathSecretFiles.
+// readProjectFiles answers POST api.PathSecretFiles.
 func (s *Server) readProjectFiles(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
@@ -79,9 +79,9 @@ func (s *Server) readProjectFiles(
 		return err
 	}
 	var names string
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, ownapi.MaxCheck)).Decode(&names); err != nil {
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, api.MaxCheck)).Decode(&names); err != nil {
 		return apierr.Invalid("the list of files: %w", err)
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	return write(checkout.ParseShortNames(names).Has, w)
+	return write(projectfiles.ParseShortNames(names).Has, w)
 }

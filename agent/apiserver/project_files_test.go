@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // namesAsFiles stands in for a node. A secret has the names of its files, or says that their image is gone.
@@ -44,23 +44,23 @@ func TestProjectFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	api := ownapi.New(c)
-	files, err := api.ProjectFiles(t.Context(), "files")
+	own := api.New(c)
+	files, err := own.ProjectFiles(t.Context(), "files")
 	if err != nil || !slices.Equal(files.Names(), []string{"a", "b\xff", "c"}) {
 		t.Errorf("the list has %q (%v)", files.Names(), err)
 	}
-	archive, err := api.ReadProjectFiles(t.Context(), "files", []string{"b\xff"})
+	archive, err := own.ReadProjectFiles(t.Context(), "files", []string{"b\xff"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer archive.Close()
-	if files, err = checkout.Read(archive); err != nil || !slices.Equal(files.Names(), []string{"b\xff"}) {
+	if files, err = projectfiles.Read(archive); err != nil || !slices.Equal(files.Names(), []string{"b\xff"}) {
 		t.Errorf("the archive has %q (%v)", files.Names(), err)
 	}
 	for name, want := range map[string]int{"lost": http.StatusNotFound, "password": http.StatusBadRequest} {
-		_, listErr := api.ProjectFiles(t.Context(), name)
-		_, readErr := api.ReadProjectFiles(t.Context(), name, []string{"hunter2"})
-		if ownapi.StatusOf(listErr) != want || ownapi.StatusOf(readErr) != want {
+		_, listErr := own.ProjectFiles(t.Context(), name)
+		_, readErr := own.ReadProjectFiles(t.Context(), name, []string{"hunter2"})
+		if api.StatusOf(listErr) != want || api.StatusOf(readErr) != want {
 			t.Errorf("%s: %v; %v", name, listErr, readErr)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -15,7 +15,7 @@ import (
 // rehearsalPulse is the time between the empty lines that keep proxies from closing the connection of a rehearsal.
 const rehearsalPulse = 15 * time.Second
 
-// verifyBackups answers ownapi.PathVerifyBackups on the leader.
+// verifyBackups answers api.PathVerifyBackups on the leader.
 func (s *Server) verifyBackups(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	c, _, err := s.backend.View()
 	if err != nil {
@@ -27,7 +27,7 @@ func (s *Server) verifyBackups(ctx context.Context, w http.ResponseWriter, _ *ht
 	}
 	var mu sync.Mutex
 	var begun bool
-	send := func(e ownapi.RehearsalEvent) {
+	send := func(e api.RehearsalEvent) {
 		mu.Lock()
 		defer mu.Unlock()
 		begun = true
@@ -39,24 +39,24 @@ func (s *Server) verifyBackups(ctx context.Context, w http.ResponseWriter, _ *ht
 	var pulsing sync.WaitGroup
 	pulsing.Go(func() {
 		for ctxtime.Sleep(pulse, rehearsalPulse) == nil {
-			send(ownapi.RehearsalEvent{})
+			send(api.RehearsalEvent{})
 		}
 	})
-	report, err := m.Verifier.Verify(ctx, c, func(text string) { send(ownapi.RehearsalEvent{Progress: text}) })
+	report, err := m.Verifier.Verify(ctx, c, func(text string) { send(api.RehearsalEvent{Progress: text}) })
 	stop()
 	pulsing.Wait()
 	switch {
 	case err == nil:
-		send(ownapi.RehearsalEvent{Report: &report})
+		send(api.RehearsalEvent{Report: &report})
 	case begun:
-		send(ownapi.RehearsalEvent{Err: err.Error()})
+		send(api.RehearsalEvent{Err: err.Error()})
 	default:
 		return err
 	}
 	return nil
 }
 
-// serveRehearse answers ownapi.PathNodeRehearse.
+// serveRehearse answers api.PathNodeRehearse.
 func (s *Server) serveRehearse(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	m, _ := s.cfg.Member()
 	if m.Rehearse == nil {

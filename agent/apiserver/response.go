@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -86,7 +86,7 @@ func markMissing(resp *http.Response, path string) {
 
 // copyResponse copies the status, the headers that the version middleware has not set, and the body as it arrives.
 func copyResponse(w http.ResponseWriter, resp *http.Response) {
-	for _, k := range []string{"Content-Type", "Content-Length", ownapi.LevelHeader, ownapi.OpenMachinesHeader} {
+	for _, k := range []string{"Content-Type", "Content-Length", api.LevelHeader, api.OpenMachinesHeader} {
 		if v := resp.Header.Get(k); v != "" {
 			w.Header().Set(k, v)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/api/types/versions"
 	"github.com/gorilla/mux"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -52,10 +52,10 @@ var swarmRoots = map[string]bool{
 }
 
 // publishing are the routes that may request a port that a container has just released.
-var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true, ownapi.PathSubmitDeploy: true}
+var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true, api.PathSubmitDeploy: true}
 
 // recordsUser are the routes that store who has called them.
-var recordsUser = map[string]bool{ownapi.PathSubmitDeploy: true, ownapi.PathAddUser: true}
+var recordsUser = map[string]bool{api.PathSubmitDeploy: true, api.PathAddUser: true}
 
 func (s *Server) allRoutes() []route {
 	var out []route
@@ -97,52 +97,52 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodPut, "/volumes/{name}", byEither, s.updateVolume)
 	add(http.MethodDelete, "/volumes/{name}", byEither, s.deleteVolume)
 	s.addImageRoutes(add)
-	add(http.MethodPost, ownapi.PathDown, byNode, s.down)
-	add(http.MethodGet, ownapi.PathMachine, byNode, s.describeMachine)
-	add(http.MethodGet, ownapi.PathPeers, byNode, s.probePeers)
-	add(http.MethodGet, ownapi.PathManagers, byEither, s.probeManagers)
-	add(http.MethodGet, ownapi.PathStats, byNode, s.getStats)
-	add(http.MethodGet, ownapi.PathServiceStats, byNode, s.serviceStats)
-	add(http.MethodGet, ownapi.PathNodeStats, byNode, s.nodeStats)
-	add(http.MethodGet, ownapi.PathMetrics, byNode, s.swarmMetrics)
-	add(http.MethodGet, ownapi.PathLogs, byNode, s.leader.caughtUp(s.searchLogs))
-	add(http.MethodGet, ownapi.PathStackLogs, byNode, s.leader.caughtUp(s.searchLogs))
+	add(http.MethodPost, api.PathDown, byNode, s.down)
+	add(http.MethodGet, api.PathMachine, byNode, s.describeMachine)
+	add(http.MethodGet, api.PathPeers, byNode, s.probePeers)
+	add(http.MethodGet, api.PathManagers, byEither, s.probeManagers)
+	add(http.MethodGet, api.PathStats, byNode, s.getStats)
+	add(http.MethodGet, api.PathServiceStats, byNode, s.serviceStats)
+	add(http.MethodGet, api.PathNodeStats, byNode, s.nodeStats)
+	add(http.MethodGet, api.PathMetrics, byNode, s.swarmMetrics)
+	add(http.MethodGet, api.PathLogs, byNode, s.leader.caughtUp(s.searchLogs))
+	add(http.MethodGet, api.PathStackLogs, byNode, s.leader.caughtUp(s.searchLogs))
 	addNodeRoutes(func(method, path, ifDown string) { add(method, path, byNode, s.onNode(path, ifDown)) })
-	add(http.MethodGet, ownapi.PathSelf, byNode, s.describeCaller)
-	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
-	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)
-	add(http.MethodPost, ownapi.PathBackup, byNode, s.leader.caughtUp(s.backup))
-	add(http.MethodPost, ownapi.PathVerifyBackups, byLeader, s.verifyBackups)
-	add(http.MethodGet, ownapi.PathSnapshots, byNode, s.leader.caughtUp(snapshotRoutes{s}.list))
-	add(http.MethodPost, ownapi.PathSnapshot, byNode, snapshotRoutes{s}.read)
-	add(http.MethodGet, ownapi.PathSecretFiles, byNode, s.leader.caughtUp(s.listProjectFiles))
-	add(http.MethodPost, ownapi.PathSecretFiles, byNode, s.readProjectFiles)
-	add(http.MethodGet, ownapi.PathIndex, byLeader, s.leader.index)
-	add(http.MethodPost, ownapi.PathDryRun, byEither, s.dryRun)
+	add(http.MethodGet, api.PathSelf, byNode, s.describeCaller)
+	add(http.MethodGet, api.PathAuthority, byNode, s.probeCA)
+	add(http.MethodGet, api.PathEngine, byNode, s.engineAddr)
+	add(http.MethodPost, api.PathBackup, byNode, s.leader.caughtUp(s.backup))
+	add(http.MethodPost, api.PathVerifyBackups, byLeader, s.verifyBackups)
+	add(http.MethodGet, api.PathSnapshots, byNode, s.leader.caughtUp(snapshotRoutes{s}.list))
+	add(http.MethodPost, api.PathSnapshot, byNode, snapshotRoutes{s}.read)
+	add(http.MethodGet, api.PathSecretFiles, byNode, s.leader.caughtUp(s.listProjectFiles))
+	add(http.MethodPost, api.PathSecretFiles, byNode, s.readProjectFiles)
+	add(http.MethodGet, api.PathIndex, byLeader, s.leader.index)
+	add(http.MethodPost, api.PathDryRun, byEither, s.dryRun)
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut} {
-		add(method, ownapi.PathTask, byNode, s.proxyTask)
+		add(method, api.PathTask, byNode, s.proxyTask)
 	}
-	add(http.MethodGet, ownapi.PathResolve, byEither, networkProxy{s}.resolve)
-	add(http.MethodGet, ownapi.PathState, byNode, s.digest)
+	add(http.MethodGet, api.PathResolve, byEither, networkProxy{s}.resolve)
+	add(http.MethodGet, api.PathState, byNode, s.digest)
 	return out
 }
 
 // addNodeRoutes passes the routes that a manager hands on to any node to onNode, with the text for Server.onNode.
 func addNodeRoutes(onNode func(method, path, ifDown string)) {
 	const upgradeLater = "upgrade it when it is back"
-	onNode(http.MethodGet, ownapi.PathNodeLog, `its log is the file "log" in its data directory`)
-	onNode(http.MethodGet, ownapi.PathNodeAudit,
+	onNode(http.MethodGet, api.PathNodeLog, `its log is the file "log" in its data directory`)
+	onNode(http.MethodGet, api.PathNodeAudit,
 		"its entries are in the file "+access.AuditFile+" in its data directory")
 	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
-		onNode(method, ownapi.PathNodeProgram, upgradeLater)
+		onNode(method, api.PathNodeProgram, upgradeLater)
 	}
-	onNode(http.MethodPost, ownapi.PathNodeUpgrade, upgradeLater)
-	onNode(http.MethodPost, ownapi.PathNodeExport, "its volumes cannot be read")
-	onNode(http.MethodPut, ownapi.PathNodeImport, "choose another one with --node")
-	onNode(http.MethodPost, ownapi.PathNodeCheck, "it cannot say what it has")
-	onNode(http.MethodGet, ownapi.PathNodeDoctor, "it cannot check its machine")
-	onNode(http.MethodGet, ownapi.PathNodeDF, "it cannot measure its disk")
-	onNode(http.MethodPost, ownapi.PathNodePrune, "nothing can be removed there")
+	onNode(http.MethodPost, api.PathNodeUpgrade, upgradeLater)
+	onNode(http.MethodPost, api.PathNodeExport, "its volumes cannot be read")
+	onNode(http.MethodPut, api.PathNodeImport, "choose another one with --node")
+	onNode(http.MethodPost, api.PathNodeCheck, "it cannot say what it has")
+	onNode(http.MethodGet, api.PathNodeDoctor, "it cannot check its machine")
+	onNode(http.MethodGet, api.PathNodeDF, "it cannot measure its disk")
+	onNode(http.MethodPost, api.PathNodePrune, "nothing can be removed there")
 }
 
 // segments keeps the empty segment after a trailing slash, because Docker's clients distinguish these paths.
@@ -262,7 +262,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		}
 		if recordsUser[rt.path] && !isForwarded(r.Context()) {
 			e := callerEntry(r)
-			query := url.Values{ownapi.ParamUser: {e.Who}, ownapi.ParamVia: {e.Via}, ownapi.ParamAddr: {e.From}}
+			query := url.Values{api.ParamUser: {e.Who}, api.ParamVia: {e.Via}, api.ParamAddr: {e.From}}
 			r.URL.RawQuery = query.Encode()
 		}
 	case byEither:

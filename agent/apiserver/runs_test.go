@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,16 +21,16 @@ func TestRunOnRequest(t *testing.T) {
 		"runs whenever it is updated": spec("once", asJob),
 		"runs only on its schedule":   spec("strict", asJob, daily, strict),
 	} {
-		_, err := ownapi.New(c).Run(t.Context(), create(t, c, s))
+		_, err := api.New(c).Run(t.Context(), create(t, c, s))
 		wantText(t, err, want)
 	}
 	id := create(t, c, spec("dump", asJob, daily))
 	if at := inspect(t, c, id).JobStatus.LastExecution; !at.IsZero() {
 		t.Errorf("a new job was last executed at %s", at)
 	}
-	if run, err := ownapi.New(c).Run(t.Context(), id); err != nil || run.Iteration != 1 {
+	if run, err := api.New(c).Run(t.Context(), id); err != nil || run.Iteration != 1 {
 		t.Errorf("run %+v, %v", run, err)
 	}
-	_, err := ownapi.New(c).Run(t.Context(), id)
+	_, err := api.New(c).Run(t.Context(), id)
 	wantText(t, err, "has a run in progress")
 }

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/docker/docker/api"
+	dockerapi "github.com/docker/docker/api"
 	"github.com/docker/docker/api/server/middleware"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/registry"
@@ -23,12 +23,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
-	space "github.com/meshswarm/meshswarm/agent/node/diskspace"
+	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
@@ -37,8 +37,8 @@ import (
 
 // Versions of the Docker Engine API that the socket speaks.
 const (
-	MaxVersion = api.DefaultVersion
-	MinVersion = api.MinSupportedAPIVersion
+	MaxVersion = dockerapi.DefaultVersion
+	MinVersion = dockerapi.MinSupportedAPIVersion
 )
 
 // Config configures a Server. Socket, Node and Engine must be set.
@@ -74,7 +74,7 @@ type Config struct {
 	// StartError returns Machine.StartError; it may be nil.
 	StartError func() string
 	// Doctor runs the checks of `meshswarm doctor` on this machine. If it is nil, this is not supported.
-	Doctor func(context.Context) ([]ownapi.Finding, error)
+	Doctor func(context.Context) ([]api.Finding, error)
 	// LogFile is the node's log.
 	LogFile string
 	// Version is meshswarm's own.
@@ -107,31 +107,31 @@ type Member struct {
 	Backup func(v state.View, how []byte, w io.Writer) error
 	// Stats returns what this node's manager has measured, nil while it starts.
 	Stats func() StatsSource
-	// VolumeArchive answers ownapi.PathNodeExport and PathNodeImport.
+	// VolumeArchive answers api.PathNodeExport and PathNodeImport.
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
-	// Verifier answers ownapi.PathVerifyBackups, and Rehearse ownapi.PathNodeRehearse.
-	Verifier *backups.Verifier
+	// Verifier answers api.PathVerifyBackups, and Rehearse api.PathNodeRehearse.
+	Verifier *keeper.Verifier
 	Rehearse func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
-	// Check answers ownapi.PathNodeCheck.
+	// Check answers api.PathNodeCheck.
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
 	// Space measures and frees the node's disks.
-	Space *space.Keeper
+	Space *diskspace.Keeper
 	// Volumes guards the volumes of the node's engine against Docker's routes.
 	Volumes Volumes
-	// ProjectFiles writes the archive that a project's secret stands for (docker.Executor.ProjectFiles).
+	// ProjectFiles writes the archive that a project's secret stands for (executor.Executor.ProjectFiles).
 	ProjectFiles func(ctx context.Context, secret []byte, wanted func(string) bool, w io.Writer) error
 	// Logs searches the logs on this node.
 	Logs func(context.Context, logs.Query, *logs.Writer) error
 	// Refusals returns what this node has refused to the tasks of a service, by its ID.
-	Refusals func(serviceID string) []ownapi.RefusedDestination
+	Refusals func(serviceID string) []api.RefusedDestination
 	// Snapshots returns the repository of a volume set on this node or another.
 	Snapshots func(node, set string) (snapshot.Source, error)
 	// Resolve returns the tasks behind a name or an address in a network, and whether the network knows it.
-	Resolve func(v state.View, networkID, host string) ([]ownapi.Target, bool)
+	Resolve func(v state.View, networkID, host string) ([]api.Target, bool)
 	// DialAddr connects to an address of one of this node's tasks, from its network's gateway.
 	DialAddr func(context.Context, netip.AddrPort) (net.Conn, error)
 	// Overlaps returns Machine.Overlaps.
-	Overlaps func() []ownapi.Overlap
+	Overlaps func() []api.Overlap
 	// TestWebhook sends a webhook a message.
 	TestWebhook func(context.Context, state.View, state.Webhook) error
 }

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 )
@@ -22,11 +22,11 @@ type reachQuery struct {
 func parseReach(r *http.Request) (q reachQuery, err error) {
 	text := r.FormValue("reach")
 	q.asked = text != ""
-	if !q.asked || text == ownapi.ReachEnd {
+	if !q.asked || text == api.ReachEnd {
 		return q, nil
 	}
 	if q.until, err = time.Parse(time.RFC3339, text); err != nil {
-		return q, apierr.Invalid("reach %.40q is neither a time nor %s", text, ownapi.ReachEnd)
+		return q, apierr.Invalid("reach %.40q is neither a time nor %s", text, api.ReachEnd)
 	}
 	return q, nil
 }

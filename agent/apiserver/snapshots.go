@@ -13,7 +13,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
@@ -57,25 +57,25 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 // its volume set is still in the older snapshots of that set.
 func (s snapshotRoutes) find(
 	ctx context.Context, v state.View, volume string, reach reachQuery,
-) (ownapi.SnapshotList, error) {
+) (api.SnapshotList, error) {
 	sets, own := v.VolumeSets(), setsWith(v, volume)
 	if len(own) > 0 {
 		sets = own
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotsTimeout)
 	defer cancel()
-	lists := make([]ownapi.SnapshotList, len(sets))
+	lists := make([]api.SnapshotList, len(sets))
 	var asking sync.WaitGroup
 	for i, set := range sets {
 		asking.Go(func() { lists[i] = s.ofSet(ctx, v, set, reach) })
 	}
 	asking.Wait()
-	all := ownapi.SnapshotList{Snapshots: []ownapi.Snapshot{}, Spans: map[string][]snapshot.Span{}}
+	all := api.SnapshotList{Snapshots: []api.Snapshot{}, Spans: map[string][]snapshot.Span{}}
 	for _, list := range lists {
 		maps.Copy(all.Spans, list.Spans)
 		all.Warnings = append(all.Warnings, list.Warnings...)
 		all.Snapshots = append(all.Snapshots, slices.DeleteFunc(list.Snapshots,
-			func(x ownapi.Snapshot) bool { return volume != "" && !x.Has(volume) })...)
+			func(x api.Snapshot) bool { return volume != "" && !x.Has(volume) })...)
 	}
 	slices.Sort(all.Warnings)
 	all.Warnings = slices.Compact(all.Warnings)
@@ -99,7 +99,7 @@ func setsWith(v state.View, volume string) []*state.VolumeSet {
 // ofSet asks the holder and the keepers of a set at once, and merges their answers.
 func (s snapshotRoutes) ofSet(
 	ctx context.Context, v state.View, set *state.VolumeSet, reach reachQuery,
-) (list ownapi.SnapshotList) {
+) (list api.SnapshotList) {
 	nodes := slices.DeleteFunc(append([]string{set.Holder}, set.Keepers...),
 		func(id string) bool { return v.Node(id) == nil })
 	headers := make([][]snapshot.Header, len(nodes))
@@ -139,7 +139,7 @@ func (s snapshotRoutes) ofSet(
 			if _, seen := positions[h.ID]; !seen {
 				positions[h.ID] = len(list.Snapshots)
 				list.Snapshots = append(list.Snapshots,
-					ownapi.Snapshot{Header: h, Spared: slices.Contains(set.Spared, h.ID)})
+					api.Snapshot{Header: h, Spared: slices.Contains(set.Spared, h.ID)})
 			}
 			x := &list.Snapshots[positions[h.ID]]
 			x.Nodes = append(x.Nodes, id)
@@ -155,7 +155,7 @@ func (s snapshotRoutes) ofSet(
 		list.Warnings = append(list.Warnings,
 			fmt.Sprintf("volume %s has off-site snapshots: --outside FILE lists them", set.Name()))
 	}
-	slices.SortFunc(list.Snapshots, func(a, b ownapi.Snapshot) int { return snapshot.NewestFirst(a.Header, b.Header) })
+	slices.SortFunc(list.Snapshots, func(a, b api.Snapshot) int { return snapshot.NewestFirst(a.Header, b.Header) })
 	return list
 }
 
@@ -176,7 +176,7 @@ func (s snapshotRoutes) read(
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(all.Snapshots, func(x ownapi.Snapshot) bool { return x.ID == id }); i >= 0 {
+		if i := slices.IndexFunc(all.Snapshots, func(x api.Snapshot) bool { return x.ID == id }); i >= 0 {
 			set = v.VolumeSet(all.Snapshots[i].Set)
 		}
 	}
@@ -197,12 +197,12 @@ func (s snapshotRoutes) read(
 		return err
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Trailer", ownapi.ResultTrailer)
+	w.Header().Set("Trailer", api.ResultTrailer)
 	w.WriteHeader(http.StatusOK)
-	result := ownapi.ResultOK
+	result := api.ResultOK
 	if err := snapshot.Restore(ctx, src, id, names, sink); err != nil {
 		result = strconv.QuoteToASCII(fmt.Sprintf("node %s: %.500s", node.Name(), err))
 	}
-	w.Header().Set(ownapi.ResultTrailer, result)
+	w.Header().Set(api.ResultTrailer, result)
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/state"
@@ -38,7 +38,7 @@ func TestSnapshotsOfRemovedVolume(t *testing.T) {
 		state.Op{Action: state.Create, Object: &state.VolumeSet{
 			ID: "lost", Volumes: []string{"lost"}, Holder: "removed", Copies: offSite,
 		}})
-	own := ownapi.New(c)
+	own := api.New(c)
 	if list, err := own.Snapshots(ctx, "old"); err != nil || len(list.Snapshots) != 1 {
 		t.Errorf("the list: %+v, %v", list, err)
 	}
@@ -65,7 +65,7 @@ func TestCompareStore(t *testing.T) {
 		if _, err := c.SecretCreate(t.Context(), secretSpec(name, content)); err != nil {
 			t.Fatal(err)
 		}
-		if same, err := ownapi.New(c).CompareStore(t.Context(), name, store); err != nil || same != (name == "same") {
+		if same, err := api.New(c).CompareStore(t.Context(), name, store); err != nil || same != (name == "same") {
 			t.Errorf("secret %s: %v, %v", name, same, err)
 		}
 	}
@@ -89,7 +89,7 @@ func TestRemovalSparesSnapshots(t *testing.T) {
 				ID: "set", Volumes: c.volumes, Holder: testNode,
 				Copies: []state.VolumeCopy{{Node: c.keeper, Snapshot: "s"}},
 			}})
-			err := ownapi.New(client).RemoveVolume(t.Context(), "data", testNode, c.force)
+			err := api.New(client).RemoveVolume(t.Context(), "data", testNode, c.force)
 			if c.refused {
 				wantText(t, err, "also deletes its snapshots")
 			} else if err != nil {

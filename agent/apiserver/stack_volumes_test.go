@@ -14,10 +14,9 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // volumesCluster is a swarm whose nodes list the volumes in engines, and note which they are asked to delete.
@@ -29,7 +28,7 @@ type volumesCluster struct {
 func (c volumesCluster) Volumes(_ context.Context, id string, req state.VolumeRequest) (state.VolumeAnswer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if req.Do == stackvolume.VolumesDiscard {
+	if req.Do == state.VolumesDiscard {
 		c.asked = append(c.asked, req.Name+" "+req.ID)
 		if req.Name == "shop_busy" {
 			return state.VolumeAnswer{}, errors.New("it is in use by " + hidden)
@@ -43,7 +42,7 @@ func (c volumesCluster) addVolume(t *testing.T, nodeID, name string, edits ...fu
 	t.Helper()
 	v := state.EngineVolume{Volume: volume.Volume{Name: name, Driver: "local", Labels: map[string]string{
 		state.LabelStack: "shop", state.LabelSwarm: "swarmid", state.LabelService: "shop_db",
-		stackvolume.LabelVolumeID: "id-" + name,
+		state.LabelVolumeID: "id-" + name,
 	}}}
 	for _, edit := range edits {
 		edit(&v)
@@ -55,7 +54,7 @@ func (c volumesCluster) addVolume(t *testing.T, nodeID, name string, edits ...fu
 	c.mu.Unlock()
 	c.editNode(t, nodeID, func(n *state.Node) {
 		n.Volumes = append(n.Volumes, state.Volume{
-			Name: name, Service: "shop_db", Stack: stackvolume.VolumeCreator(&v.Volume, "swarmid"), ID: "id-" + name,
+			Name: name, Service: "shop_db", Stack: state.VolumeCreator(&v.Volume, "swarmid"), ID: "id-" + name,
 		})
 		slices.SortFunc(n.Volumes, func(a, b state.Volume) int { return strings.Compare(a.Name, b.Name) })
 	})
@@ -77,18 +76,18 @@ func startVolumes(t *testing.T) (volumesCluster, *fakeNode, *client.Client) {
 	return fc, n, c
 }
 
-func listStackVolumes(t *testing.T, c *client.Client) []ownapi.StackVolume {
+func listStackVolumes(t *testing.T, c *client.Client) []api.StackVolume {
 	t.Helper()
-	listed, err := ownapi.New(c).StackVolumes(t.Context(), "shop")
+	listed, err := api.New(c).StackVolumes(t.Context(), "shop")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return listed
 }
 
-func discard(t *testing.T, c *client.Client, volumes []ownapi.StackVolume) (stay []ownapi.StackVolume) {
+func discard(t *testing.T, c *client.Client, volumes []api.StackVolume) (stay []api.StackVolume) {
 	t.Helper()
-	stay, err := ownapi.New(c).DiscardVolumes(t.Context(), "shop", volumes)
+	stay, err := api.New(c).DiscardVolumes(t.Context(), "shop", volumes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,9 +120,9 @@ func TestOnlyCreatedVolumesGo(t *testing.T) {
 	fc.addVolume(t, testNode, "of_other", with(state.LabelStack, "other"))
 	fc.addVolume(t, testNode, "shop_by_hand", without(state.LabelService))
 	fc.addVolume(t, testNode, "shop_of_docker", without(state.LabelSwarm))
-	fc.addVolume(t, testNode, "shop_saved", with(stackvolume.LabelRestoredFrom, "shop_data"))
-	fc.addVolume(t, testNode, "shop_old_copy", with(stackvolume.LabelFilled, "x"), without(stackvolume.LabelVolumeID))
-	fc.addVolume(t, testNode, "shop_moved", with(stackvolume.LabelFilled, "x"))
+	fc.addVolume(t, testNode, "shop_saved", with(state.LabelRestoredFrom, "shop_data"))
+	fc.addVolume(t, testNode, "shop_old_copy", with(state.LabelFilled, "x"), without(state.LabelVolumeID))
+	fc.addVolume(t, testNode, "shop_moved", with(state.LabelFilled, "x"))
 	fc.addVolume(t, testNode, "shop_nfs", func(v *state.EngineVolume) { v.Options = map[string]string{"type": "nfs"} })
 	fc.addVolume(t, testNode, "shop_open", func(v *state.EngineVolume) { v.UsedBy = []string{"editor"} })
 	external := mount.Mount{Type: mount.TypeVolume, Source: "shop_external", Target: "/external"}
@@ -195,7 +194,7 @@ func TestDiscardWaitsForItsNode(t *testing.T) {
 	fc.change(t, cluster)
 
 	listed := listStackVolumes(t, c)
-	want := []ownapi.StackVolume{
+	want := []api.StackVolume{
 		{Name: "shop_data", ID: "id-shop_data", NodeID: testWorker, Node: "node2", Away: true, Service: "shop_db",
 			Copies: []string{"node1"}},
 		{Name: "shop_lost", ID: "lost", Node: "gone"},
@@ -249,7 +248,7 @@ func TestDeployerRemovesVolumesIfAllowed(t *testing.T) {
 		t.Errorf("without the right: %d %s", code, text)
 	}
 
-	updateUser(t, c, ownapi.AccessUpdate{RemoveVolumes: new(true)})
+	updateUser(t, c, api.AccessUpdate{RemoveVolumes: new(true)})
 	ci.want(t, "GET /meshswarm/stacks/shop_eu/volumes", 403, "stack shop_eu is for admins")
 	if code, text := ci.do(t, remove, body); code != 200 {
 		t.Fatalf("with the right: %d %s", code, text)

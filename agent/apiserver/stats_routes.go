@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
@@ -16,10 +16,10 @@ import (
 // StatsSource has what a manager has measured. Its methods are safe for concurrent use.
 type StatsSource interface {
 	// Stats returns the last measurement of the whole swarm.
-	Stats() ownapi.Stats
+	Stats() api.Stats
 	// Service and Node return the figures of an ID; they are empty for one that has not been measured yet.
-	Service(id string) ownapi.ServiceHistory
-	Node(id string) ownapi.NodeHistory
+	Service(id string) api.ServiceHistory
+	Node(id string) api.NodeHistory
 	// ServeMetrics answers with the last measurement in Prometheus' text format.
 	ServeMetrics(w http.ResponseWriter, r *http.Request)
 }
@@ -56,18 +56,18 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 		}
 	}
 	out.BackupGaps = append(control.BackupGaps(v, s.cfg.Now()), out.BackupGaps...)
-	out.Webhooks = ownapi.WebhooksOf(v.Webhooks()...)
+	out.Webhooks = api.WebhooksOf(v.Webhooks()...)
 	out.ExpiringUsers = control.ExpiringUsers(v, s.cfg.Now())
 	out.Overlaps = control.SwarmOverlaps(v)
 	if c := v.Cluster(); c != nil {
 		out.LostVolumes = c.LostVolumes
-		out.LostChanges = ownapi.LostChangesOf(c.Spec.Labels)
+		out.LostChanges = api.LostChangesOf(c.Spec.Labels)
 	}
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 
 // addServiceFacts adds what a view knows about its services.
-func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
+func (s *Server) addServiceFacts(out *api.Stats, v state.View) {
 	out.Volumes = state.ServiceVolumes(v)
 	out.VolumeSets = v.VolumeSets()
 	out.Paths = state.ServicePaths(v)

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -28,7 +28,7 @@ func (s *Server) ping(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	h.Set("Swarm", s.swarmHeader())
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	if waits := s.cfg.Node.Status().WaitsFor; waits != "" {
-		h.Set(ownapi.WaitsHeader, waits)
+		h.Set(api.WaitsHeader, waits)
 		_, err := w.Write([]byte("OK")) // at once: the node may be waiting for the engine
 		return err
 	}

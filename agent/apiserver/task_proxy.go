@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
@@ -39,7 +39,7 @@ type Dialer interface {
 	// DialNode connects to another node's Server.TaskProxy.
 	DialNode(ctx context.Context, nodeID string) (net.Conn, error)
 	// ProbePeers connects to other nodes.
-	ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe
+	ProbePeers(ctx context.Context, o api.ProbeOptions) []api.PeerProbe
 	// TaskContainer returns the engine's ID of the container of one of this node's tasks; fs.ErrNotExist if there is
 	// none.
 	TaskContainer(ctx context.Context, taskID string) (string, error)
@@ -129,11 +129,11 @@ func (s *Server) TaskProxy() http.Handler {
 		s.active.Add(1)
 		defer s.active.Done()
 		rw := &statusRecorder{ResponseWriter: w}
-		serve := s.nodeHandler(ownapi.PathNode + r.URL.Path)
+		serve := s.nodeHandler(api.PathNode + r.URL.Path)
 		if serve == nil {
 			serve = s.serveTask
 		}
-		if r.Method == http.MethodPut && ownapi.PathNode+r.URL.Path != ownapi.PathNodeProgram { // an archive
+		if r.Method == http.MethodPut && api.PathNode+r.URL.Path != api.PathNodeProgram { // an archive
 			defer linger(w, r)()
 		}
 		if err := serve(r.Context(), rw, r); err != nil {

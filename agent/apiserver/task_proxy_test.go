@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -35,7 +35,7 @@ func (r fakeDialer) DialNode(ctx context.Context, id string) (net.Conn, error) {
 	return r.node(ctx)
 }
 
-func (r fakeDialer) ProbePeers(context.Context, ownapi.ProbeOptions) []ownapi.PeerProbe { return nil }
+func (r fakeDialer) ProbePeers(context.Context, api.ProbeOptions) []api.PeerProbe { return nil }
 
 func (r fakeDialer) TaskContainer(_ context.Context, task string) (string, error) {
 	if task != r.task {

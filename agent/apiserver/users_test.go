@@ -24,7 +24,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
@@ -43,7 +43,7 @@ func usersNode(t *testing.T, fc *fakeCluster) *fakeNode {
 }
 
 func usersAddr(n *fakeNode) string {
-	return fmt.Sprintf("%s:%d", n.status.NodeAddr, ownapi.DefaultAccessPort)
+	return fmt.Sprintf("%s:%d", n.status.NodeAddr, api.DefaultAccessPort)
 }
 
 func listens(addr string) bool {
@@ -74,7 +74,7 @@ func askForAccess(t *testing.T, socket string, req access.Request) (key []byte, 
 	}
 	req.Validity = time.Hour
 	body, _ := json.Marshal(req)
-	code, _, answer = raw(t, socket, http.MethodPost, ownapi.PathAddUser, string(body))
+	code, _, answer = raw(t, socket, http.MethodPost, api.PathAddUser, string(body))
 	return key, code, answer
 }
 
@@ -92,7 +92,7 @@ func addUser(t *testing.T, socket string, n *fakeNode, rights access.Rights) use
 	}
 	p := userClient{addr: usersAddr(n), secure: secure}
 	polltest.Until(t, "the port for users", func() bool {
-		code, _ := p.do(t, "GET "+ownapi.PathSelf, "")
+		code, _ := p.do(t, "GET "+api.PathSelf, "")
 		return code == http.StatusOK
 	})
 	return p
@@ -175,17 +175,17 @@ func TestPortForUsers(t *testing.T) {
 		t.Error("the port is open before anybody has access")
 	}
 	ada := addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
-	ada.want(t, "GET "+ownapi.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true,"Expires":"2`)
+	ada.want(t, "GET "+api.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true,"Expires":"2`)
 	ada.want(t, "GET /v1.41/swarm", 200, "SWMTKN")
 	ada.want(t, "GET /v1.41/swarm", 403, "web pages", "Origin: https://example.org")
 	ada.want(t, "POST /v1.41/swarm/leave?force=1", 403, "only at its socket")
 	ada.want(t, "POST /meshswarm/down", 403, "only at its socket")
-	for _, path := range []string{ownapi.PathUsers, "/swarm", "/info"} {
+	for _, path := range []string{api.PathUsers, "/swarm", "/info"} {
 		if _, text := ada.do(t, "GET "+path, ""); strings.Contains(text, "PRIVATE") || strings.Contains(text, `"Key"`) {
 			t.Errorf("%s has a key: %s", path, text)
 		}
 	}
-	web := spec("web", publish(ownapi.DefaultAccessPort, ""))
+	web := spec("web", publish(api.DefaultAccessPort, ""))
 	_, err := c.ServiceCreate(t.Context(), web, swarm.ServiceCreateOptions{})
 	wantError(t, err, cerrdefs.IsInvalidArgument, "for users who have access")
 

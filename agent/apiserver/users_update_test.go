@@ -12,21 +12,21 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // updateUser changes the user ci.
-func updateUser(t *testing.T, c *client.Client, u ownapi.AccessUpdate) {
+func updateUser(t *testing.T, c *client.Client, u api.AccessUpdate) {
 	t.Helper()
-	if _, err := ownapi.New(c).UpdateUser(t.Context(), "ci", u); err != nil {
+	if _, err := api.New(c).UpdateUser(t.Context(), "ci", u); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func adding(entries ...string) ownapi.ListUpdate { return ownapi.ListUpdate{Add: entries} }
+func adding(entries ...string) api.ListUpdate { return api.ListUpdate{Add: entries} }
 
 func TestRenewalOutlivesTheCertificate(t *testing.T) {
 	t.Parallel()
@@ -39,9 +39,9 @@ func TestRenewalOutlivesTheCertificate(t *testing.T) {
 	addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
 	behind.Store(0)
 	ci.want(t, "GET /_ping", 403, "has expired")
-	updateUser(t, c, ownapi.AccessUpdate{Validity: new(time.Hour)})
+	updateUser(t, c, api.AccessUpdate{Validity: new(time.Hour)})
 	ci.want(t, "GET /_ping", 200, "OK")
-	if err := ownapi.New(c).RemoveUser(t.Context(), "ci"); err != nil {
+	if err := api.New(c).RemoveUser(t.Context(), "ci"); err != nil {
 		t.Fatal(err)
 	}
 	ci.want(t, "GET /_ping", 0, "")
@@ -54,7 +54,7 @@ func TestLostRightsEndStreams(t *testing.T) {
 	_, c := start(t, Config{Node: n, Engine: startEngine(t, endlessEngine())})
 	stream := addUser(t, socketOf(c), n, access.Rights{Name: "ci", Role: access.Viewer, Logs: true}).
 		connection(t, "/events")
-	updateUser(t, c, ownapi.AccessUpdate{Logs: new(false)})
+	updateUser(t, c, api.AccessUpdate{Logs: new(false)})
 	wantClosed(t, "the stream", stream)
 
 	with := func(stacks string) *state.Access {
@@ -72,31 +72,31 @@ func TestUserUpdatesRefused(t *testing.T) {
 	addUser(t, socketOf(c), n, deployerOf("shop"))
 	addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
 	create(t, c, stackSpec("bank", "agent", mountAt("bind", "/etc")))
-	before, _ := ownapi.New(c).Users(t.Context())
+	before, _ := api.New(c).Users(t.Context())
 	for _, tt := range []struct {
 		user   string
-		update ownapi.AccessUpdate
+		update api.AccessUpdate
 		want   string
 	}{
-		{"bob", ownapi.AccessUpdate{}, "bob has no access"},
-		{"ada", ownapi.AccessUpdate{Stacks: adding("shop")}, "only a deployer is limited"},
-		{"ci", ownapi.AccessUpdate{Exec: new(false)}, "are for viewers"},
-		{"ci", ownapi.AccessUpdate{Validity: new(time.Duration(0))}, "from a minute to ten years"},
-		{"ci", ownapi.AccessUpdate{Stacks: ownapi.ListUpdate{Remove: []string{"shop"}}}, "needs a stack"},
-		{"ci", ownapi.AccessUpdate{Domains: ownapi.ListUpdate{Remove: []string{"a.test"}}}, `has no domain "a.test"`},
-		{"ci", ownapi.AccessUpdate{Domains: adding("a.test/path")}, "invalid domain"},
-		{"ci", ownapi.AccessUpdate{Constraints: adding("node.labels.a")}, "=="},
-		{"ci", ownapi.AccessUpdate{Memory: new(int64(512))}, "with a unit"},
-		{"ci", ownapi.AccessUpdate{Stacks: adding("bank")}, "could reach beyond"},
+		{"bob", api.AccessUpdate{}, "bob has no access"},
+		{"ada", api.AccessUpdate{Stacks: adding("shop")}, "only a deployer is limited"},
+		{"ci", api.AccessUpdate{Exec: new(false)}, "are for viewers"},
+		{"ci", api.AccessUpdate{Validity: new(time.Duration(0))}, "from a minute to ten years"},
+		{"ci", api.AccessUpdate{Stacks: api.ListUpdate{Remove: []string{"shop"}}}, "needs a stack"},
+		{"ci", api.AccessUpdate{Domains: api.ListUpdate{Remove: []string{"a.test"}}}, `has no domain "a.test"`},
+		{"ci", api.AccessUpdate{Domains: adding("a.test/path")}, "invalid domain"},
+		{"ci", api.AccessUpdate{Constraints: adding("node.labels.a")}, "=="},
+		{"ci", api.AccessUpdate{Memory: new(int64(512))}, "with a unit"},
+		{"ci", api.AccessUpdate{Stacks: adding("bank")}, "could reach beyond"},
 	} {
-		_, err := ownapi.New(c).UpdateUser(t.Context(), tt.user, tt.update)
+		_, err := api.New(c).UpdateUser(t.Context(), tt.user, tt.update)
 		wantText(t, err, tt.want)
 	}
-	if after, _ := ownapi.New(c).Users(t.Context()); !state.SameJSON(before, after) {
+	if after, _ := api.New(c).Users(t.Context()); !state.SameJSON(before, after) {
 		t.Errorf("refused updates have led to %+v", after)
 	}
-	updateUser(t, c, ownapi.AccessUpdate{Stacks: adding("bank"), Force: true})
-	updateUser(t, c, ownapi.AccessUpdate{Domains: adding("a.test")}) // what was accepted once needs no force
+	updateUser(t, c, api.AccessUpdate{Stacks: adding("bank"), Force: true})
+	updateUser(t, c, api.AccessUpdate{Domains: adding("a.test")}) // what was accepted once needs no force
 }
 
 // TestConfinementHoldsOnEachRoute: tasks follow revisions, and no request creates one without the limits.
@@ -116,8 +116,8 @@ func TestConfinementHoldsOnEachRoute(t *testing.T) {
 	addTask(t, fc.fakeCluster, web, "task", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
 	ci := addUser(t, socketOf(c), n, deployerOf("shop"))
 
-	limits := ownapi.AccessUpdate{Constraints: adding(constraint), Memory: new(int64(limit))}
-	_, err := ownapi.New(c).UpdateUser(t.Context(), "ci", limits)
+	limits := api.AccessUpdate{Constraints: adding(constraint), Memory: new(int64(limit))}
+	_, err := api.New(c).UpdateUser(t.Context(), "ci", limits)
 	wantText(t, err, "would replace the tasks of shop_web.")
 	limits.Force = true
 	updateUser(t, c, limits)
@@ -177,7 +177,7 @@ func TestConfinementHoldsOnEachRoute(t *testing.T) {
 		t.Errorf("the spec differs from the files, so each deploy would change it: %+v", shown.Placement)
 	}
 
-	limits = ownapi.AccessUpdate{Constraints: ownapi.ListUpdate{Remove: []string{"node.hostname == node1"}}}
+	limits = api.AccessUpdate{Constraints: api.ListUpdate{Remove: []string{"node.hostname == node1"}}}
 	limits.Force = true
 	updateUser(t, c, limits)
 	if left := fc.store.View().Service(web).Confinement; len(left.Constraints) > 0 || left.Memory != limit {
@@ -194,7 +194,7 @@ func TestDeployerSeesItsRisks(t *testing.T) {
 	}); code != 201 {
 		t.Fatal(code, text)
 	}
-	stats := func() (s ownapi.Stats) {
+	stats := func() (s api.Stats) {
 		_, text := sw.ci.do(t, "GET /meshswarm/stats", "")
 		if err := json.Unmarshal([]byte(text), &s); err != nil || strings.Contains(text, hidden) {
 			t.Fatal(err, text)

@@ -19,7 +19,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 	"github.com/meshswarm/meshswarm/state"
@@ -312,7 +312,8 @@ func TestAccessTable(t *testing.T) {
 	}
 	for i, rt := range s.routes {
 		if !decided[&s.routes[i]] {
-			t.Errorf("%s %s has no row: add it to adminsOnly, or to accessTable and agent/manager/access/routes.go", rt.method,
+			t.Errorf("%s %s has no row: add it to adminsOnly, or to accessTable and agent/manager/access/routes.go",
+				rt.method,
 				rt.path)
 		}
 	}
@@ -373,7 +374,7 @@ func TestOneOffIsPrivate(t *testing.T) {
 
 // TestViewerStats: a viewer gets all numbers of the statistics.
 func TestViewerStats(t *testing.T) {
-	all := goldentest.Filled[ownapi.Stats]()
+	all := goldentest.Filled[api.Stats]()
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
 	all.LoneImages[0].Error, all.RefusedLogins[0].Error, all.Backups.Err = "", "", ""
 	all.Paths, all.FailingDisks = nil, nil // paths of the nodes are for admins
@@ -393,12 +394,12 @@ func TestViewerStats(t *testing.T) {
 	all.Verification.Err, all.Verification.Remedy, all.Verification.Unstarted, all.Verification.Reasons = "", "", "", ""
 	all.LostVolumes = nil // they include paths
 	all.VolumeSets = nil  // TestViewerVolumeSets
-	node := goldentest.Filled[ownapi.NodeHistory]()
+	node := goldentest.Filled[api.NodeHistory]()
 	node.Now.EngineError, node.Now.Disks[0].Path = "", ""
 	all.Nodes[0].Shortages[0].Destination, node.Now.Shortages[0].Destination = "", ""
 	for route, answer := range map[string]any{
 		"/meshswarm/stats": all, "/meshswarm/stats/nodes/{id}": node,
-		"/meshswarm/stats/services/{id}": goldentest.Filled[ownapi.ServiceHistory](),
+		"/meshswarm/stats/services/{id}": goldentest.Filled[api.ServiceHistory](),
 	} {
 		r, _ := http.NewRequest(http.MethodGet, "/", http.NoBody)
 		rule, err := access.Admit(access.Rights{Role: access.Viewer}, r, route, "")
@@ -407,7 +408,7 @@ func TestViewerStats(t *testing.T) {
 		}
 		whole, _ := json.Marshal(answer)
 		if got, err := rule.Reduce(whole); err != nil || len(got) != len(whole)+1 {
-			t.Errorf("%s: %v: list the new fields in ownapi/allowlist\n got %s\nwant %s", route, err, got, whole)
+			t.Errorf("%s: %v: list the new fields in agent/api/allowlist\n got %s\nwant %s", route, err, got, whole)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 	"github.com/meshswarm/meshswarm/state"
@@ -67,11 +67,11 @@ func TestServiceWithCopies(t *testing.T) {
 
 func TestMoveAndRestoreRoutes(t *testing.T) {
 	fc, c := startManager(t)
-	own, ctx := ownapi.New(c), t.Context()
+	own, ctx := api.New(c), t.Context()
 	n := fc.store.View().Node(testWorker).Clone()
 	n.Volumes = []state.Volume{{Name: "pg"}}
 	fc.change(t, n)
-	if _, err := own.MoveVolume(ctx, "none", "node1"); ownapi.StatusOf(err) != 404 {
+	if _, err := own.MoveVolume(ctx, "none", "node1"); api.StatusOf(err) != 404 {
 		t.Errorf("an unknown volume: %v", err)
 	}
 	wantText(t, own.CancelMove(ctx, "pg"), "is not moving")
@@ -100,17 +100,17 @@ func TestMoveAndRestoreRoutes(t *testing.T) {
 	stored.Change, stored.Keepers = nil, []string{testNode}
 	stored.Copies = []state.VolumeCopy{{Node: testNode, Snapshot: "s1", Taken: time.Unix(1000, 0).UTC()}}
 	fc.change(t, stored)
-	_, err = own.FailOver(ctx, "pg", ownapi.Failover{})
+	_, err = own.FailOver(ctx, "pg", api.Failover{})
 	wantText(t, err, "is in use on node node2")
 	if err := c.NodeRemove(ctx, testWorker, swarm.NodeRemoveOptions{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	list, _, _ := volumeCall(t, c, "GET", "", url.Values{}, "")
-	if !slices.ContainsFunc(list.Volumes, func(v ownapi.SwarmVolume) bool { return v.Name == "pg" && v.Set != nil }) {
+	if !slices.ContainsFunc(list.Volumes, func(v api.SwarmVolume) bool { return v.Name == "pg" && v.Set != nil }) {
 		t.Errorf("a volume that has only snapshots is not listed: %+v", list)
 	}
 	wantText(t, own.RemoveVolume(ctx, "pg", "", false), "--force deletes them")
-	if set, err = own.FailOver(ctx, "pg", ownapi.Failover{}); err != nil || set.Change.Source != testNode {
+	if set, err = own.FailOver(ctx, "pg", api.Failover{}); err != nil || set.Change.Source != testNode {
 		t.Fatalf("%+v, %v", set.Change, err)
 	}
 	stored = fc.store.View().VolumeSetOf("pg").Clone()
@@ -127,7 +127,7 @@ func TestMoveAndRestoreRoutes(t *testing.T) {
 // TestMoveAfterCreate: the node reports a new volume a moment after it has answered, and the next request needs that.
 func TestMoveAfterCreate(t *testing.T) {
 	fc, c := startManager(t)
-	own, moved := ownapi.New(c), make(chan error)
+	own, moved := api.New(c), make(chan error)
 	go func() {
 		_, err := own.CreateVolume(t.Context(), testWorker, volume.CreateOptions{Name: "pg", Driver: "local"})
 		if err == nil {
@@ -152,8 +152,8 @@ func TestMoveAfterCreate(t *testing.T) {
 func TestViewerVolumeSets(t *testing.T) {
 	set := goldentest.Filled[state.VolumeSet]()
 	for route, answer := range map[string]any{
-		"/meshswarm/stats":   ownapi.Stats{VolumeSets: []*state.VolumeSet{&set}},
-		"/meshswarm/volumes": ownapi.VolumeList{Volumes: []ownapi.SwarmVolume{{Set: &set}}},
+		"/meshswarm/stats":   api.Stats{VolumeSets: []*state.VolumeSet{&set}},
+		"/meshswarm/volumes": api.VolumeList{Volumes: []api.SwarmVolume{{Set: &set}}},
 	} {
 		r, _ := http.NewRequest(http.MethodGet, "/", http.NoBody)
 		rule, err := access.Admit(access.Rights{Role: access.Viewer}, r, route, "")

@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // EditedBinds returns the paths of a node that two versions of a container both mount, and whose files were edited
@@ -28,9 +28,9 @@ func EditedBinds(one, other *swarm.ContainerSpec) (sources []string) {
 	return sources
 }
 
-// boundDigest returns the digest that checkout.LabelBoundFiles has for the target of a mount, or "".
+// boundDigest returns the digest that projectfiles.LabelBoundFiles has for the target of a mount, or "".
 func boundDigest(c *swarm.ContainerSpec, target string) string {
-	_, rest, _ := strings.Cut(","+valueOf(c).Labels[checkout.LabelBoundFiles], ","+path.Clean(target)+"=")
+	_, rest, _ := strings.Cut(","+valueOf(c).Labels[projectfiles.LabelBoundFiles], ","+path.Clean(target)+"=")
 	digest, _, _ := strings.Cut(rest, ",")
 	return digest
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func TestUndoNamesEditedPathsOfNodes(t *testing.T) {
 	spec := func(name, digests string) (s swarm.ServiceSpec) {
 		s.Name = name
 		s.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
-			Labels: map[string]string{checkout.LabelBoundFiles: digests},
+			Labels: map[string]string{projectfiles.LabelBoundFiles: digests},
 			Mounts: []mount.Mount{
 				{Type: mount.TypeBind, Source: "/shop/app.conf", Target: "/app.conf"},
 				{Type: mount.TypeBind, Source: "/shop/certs", Target: "/certs"},

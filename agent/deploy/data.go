@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // This file keeps an undo or a rollback from damaging data.
@@ -66,7 +66,7 @@ func (s *Service) hasData() bool {
 
 func (s *Service) mountsDatabase() bool {
 	return slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), func(m mount.Mount) bool {
-		return database.IsDataDir(path.Clean(m.Target))
+		return dbimage.IsDataDir(path.Clean(m.Target))
 	})
 }
 
@@ -110,7 +110,7 @@ func SharesData(a, b *swarm.ServiceSpec) bool {
 // now, as in a major upgrade. The old image may be unable to read the new volume.
 func HasOutgrown(now, old *swarm.ServiceSpec) bool {
 	image := old.TaskTemplate.ContainerSpec.Image
-	if !database.IsServer(image) || image == now.TaskTemplate.ContainerSpec.Image {
+	if !dbimage.IsServer(image) || image == now.TaskTemplate.ContainerSpec.Image {
 		return false
 	}
 	return writesElsewhere(now, old) && writesElsewhere(old, now)

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Difference is one difference between two specs.
@@ -206,7 +206,7 @@ func describeChange(path string, old, now any) Difference {
 	if path == "Env" {
 		return Difference{What: "Env (" + strings.Join(changedNames(old, now), ", ") + ")"}
 	}
-	if path == "Labels."+egresslist.Label {
+	if path == "Labels."+egress.Label {
 		return Difference{What: "x-egress", Values: describeEgress(old, now)}
 	}
 	if path == "Labels."+state.LabelProjectBinds {
@@ -232,7 +232,7 @@ func describeEgress(old, now any) string {
 	var changes []string
 	for _, entry := range slices.Concat(has, had) {
 		switch {
-		case entry == "" || entry == egresslist.None:
+		case entry == "" || entry == egress.None:
 			return state.Clip(cmp.Or(before, "everything"), 80) + " → " + state.Clip(cmp.Or(after, "everything"), 80)
 		case !slices.Contains(had, entry):
 			changes = append(changes, "+"+entry)

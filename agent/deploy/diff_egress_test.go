@@ -6,14 +6,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 func TestDiffOfEgressLists(t *testing.T) {
 	with := func(list string) (s swarm.ServiceSpec) {
 		s.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "web"}
 		if list != "" {
-			s.Labels = map[string]string{egresslist.Label: list}
+			s.Labels = map[string]string{egress.Label: list}
 		}
 		return s
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -68,7 +68,7 @@ func (r *run) wayUp(s *Service) string {
 func (r *run) awaitListener(s *Service, v *verdict) {
 	for _, t := range s.Tasks {
 		isSilent := t.UpToDate && t.runs() && reason.TaskMessage(&t.Task).Code == reason.NotServing
-		if isSilent && r.sw.Now.Sub(t.Since) < ownapi.ListenWait {
+		if isSilent && r.sw.Now.Sub(t.Since) < api.ListenWait {
 			v.ready = false
 			v.detail = t.Status.Message
 		}
@@ -76,7 +76,7 @@ func (r *run) awaitListener(s *Service, v *verdict) {
 }
 
 // checkSitePorts marks the verdict as not ready while a running task does not serve a new or changed site, and as
-// failed after ownapi.ListenWait. A task that the update keeps started long ago, so it does not get the whole update
+// failed after api.ListenWait. A task that the update keeps started long ago, so it does not get the whole update
 // timeout.
 func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	i := slices.IndexFunc(s.Tasks, func(t Task) bool {
@@ -90,7 +90,7 @@ func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	t := &s.Tasks[i]
 	v.ready = false
 	v.detail = t.Status.Err
-	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > ownapi.ListenWait {
+	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > api.ListenWait {
 		warning := reason.TaskErr(&t.Task)
 		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, warning, formerPort(s, warning.Port))
 	}

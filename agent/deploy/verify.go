@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -199,8 +199,8 @@ func Works(d *state.Deploy, sw *Swarm) bool {
 
 // Progress returns the state of a deploy for its watchers, with the messages from an index on. Unless sw is nil, it
 // includes a line for each service that the deploy waits for.
-func Progress(d *state.Deploy, sw *Swarm, from int) ownapi.DeployProgress {
-	p := ownapi.DeployProgress{
+func Progress(d *state.Deploy, sw *Swarm, from int) api.DeployProgress {
+	p := api.DeployProgress{
 		Number: d.Number, Phase: d.Run.Phase, Waiting: d.Run.Waiting, Applied: !d.Applied.IsZero(),
 		Outcome: d.Outcome, Error: d.Error, Failure: d.Run.Failure, Stayed: d.Run.Stayed,
 		Messages: d.Run.Messages[min(from, len(d.Run.Messages)):],
@@ -221,7 +221,7 @@ func Progress(d *state.Deploy, sw *Swarm, from int) ownapi.DeployProgress {
 			v := r.judge(s)
 			v.ready = v.ready || d.Outcome == state.DeploySucceeded
 			v.detail = cmp.Or(r.outage(s, v), v.detail)
-			p.Services = append(p.Services, ownapi.ServiceProgress{Name: l.Name, Ready: v.ready, Text: v.text(s)})
+			p.Services = append(p.Services, api.ServiceProgress{Name: l.Name, Ready: v.ready, Text: v.text(s)})
 		}
 	}
 	return p

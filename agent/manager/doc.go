@@ -1,9 +1,9 @@
 // Package manager is the control plane of one manager of a swarm.
 //
 // New constructs a Manager, and Run runs it (manager.go): the control port (agent/rpc), raft, and while this manager
-// leads, the scheduler (sched), the sessions of the nodes (agent/manager/dispatch), cluster volumes (agent/volume/csi) and the loops
-// of this package. A Supervisor (supervisor.go) starts and stops managers as the role in the node's certificate
-// changes, and repairs their storage; the node's tasks and their connections do not notice.
+// leads, the scheduler (sched), the sessions of the nodes (agent/manager/dispatch), cluster volumes (agent/volume/csi)
+// and the loops of this package. A Supervisor (supervisor.go) starts and stops managers as the role in the node's
+// certificate changes, and repairs their storage; the node's tasks and their connections do not notice.
 //
 // The rest of the node and the API see the swarm as a Cluster (cluster.go), which also raises the swarm's level once
 // all nodes support the next one.

@@ -81,7 +81,8 @@ func sortedList(names []string) string {
 }
 
 // StopOldContainers stops the node's old containers as a reboot does. Call it before the node resumes its tasks, which
-// then count as interrupted. Nothing is removed, so the node can still save their unnamed volumes (agent/worker/executor).
+// then count as interrupted. Nothing is removed, so the node can still save their unnamed volumes
+// (agent/worker/executor).
 func StopOldContainers(ctx context.Context, dataDir string, engine *client.Client, log *slog.Logger) error {
 	groups, err := oldGroups(ctx, dataDir, engine)
 	if err != nil {

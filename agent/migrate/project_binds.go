@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // recordProjectBinds gives state.LabelProjectBinds to the services that `meshswarm deploy` of 0.6 has deployed, so that
@@ -84,7 +84,7 @@ func findProject(stack string, services []*state.Service, history []*state.Deplo
 		if slices.ContainsFunc(c.Mounts, isSent) || slices.ContainsFunc(c.Secrets, state.IsArchive) {
 			sendsFiles = true
 		}
-		followsEdits = followsEdits || c.Labels[checkout.LabelBoundFiles] != ""
+		followsEdits = followsEdits || c.Labels[projectfiles.LabelBoundFiles] != ""
 
 		for _, m := range state.Binds(c) {
 			for dir := m.Source; dir != path.Dir(dir); dir = path.Dir(dir) {
@@ -132,7 +132,7 @@ var machineDirs = regexp.MustCompile(
 // owns reports whether a bind mount's source is a path of the project. Without a record of the directory, a path that
 // tasks write to counts in case of doubt: at worst, the backup has more than it needs until the next deploy.
 func (p project) owns(c *swarm.ContainerSpec, m mount.Mount) bool {
-	isFollowed := strings.Contains(","+c.Labels[checkout.LabelBoundFiles], ","+path.Clean(m.Target)+"=")
+	isFollowed := strings.Contains(","+c.Labels[projectfiles.LabelBoundFiles], ","+path.Clean(m.Target)+"=")
 
 	switch {
 	case isFollowed:

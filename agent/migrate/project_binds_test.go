@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func TestProjectBindsOfExistingStacks(t *testing.T) {
@@ -36,7 +36,9 @@ func TestProjectBindsOfExistingStacks(t *testing.T) {
 		"only the machine's files":       {binds: "/var/run/docker.sock /etc/ssl:ro"},
 		"deployed by Docker":             {binds: all, noHistory: true},
 	} {
-		container := &swarm.ContainerSpec{Image: "app", Labels: map[string]string{checkout.LabelBoundFiles: c.followed}}
+		container := &swarm.ContainerSpec{
+			Image: "app", Labels: map[string]string{projectfiles.LabelBoundFiles: c.followed},
+		}
 		for bind := range strings.FieldsSeq(c.binds) {
 			source, isReadOnly := strings.CutSuffix(bind, ":ro")
 			container.Mounts = append(container.Mounts,

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	proxyurl "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 // HTTPProxy is the HTTP proxy through which managers are reached. Proxies often allow port 443 only. The zero value is
@@ -40,7 +40,7 @@ func ProxyFromEnvironment() (p HTTPProxy, set bool) {
 
 // String returns the proxy without its password.
 func (p HTTPProxy) String() string {
-	if u, err := url.Parse(p.URL); err == nil && proxyurl.CheckURL(p.URL) == nil {
+	if u, err := url.Parse(p.URL); err == nil && proxyenv.CheckURL(p.URL) == nil {
 		return u.Redacted()
 	}
 	return "(not a URL)"
@@ -68,7 +68,7 @@ func (p HTTPProxy) DialContext(ctx context.Context, network, addr string) (net.C
 	if proxy == nil {
 		return d.DialContext(ctx, network, addr)
 	}
-	if err := proxyurl.CheckURL(p.URL); err != nil {
+	if err := proxyenv.CheckURL(p.URL); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrProxy, err)
 	}
 	c, err := d.DialContext(ctx, network, proxyAddr(proxy))

@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // counters count the requests of a site.
 type counters struct {
 	errors, abandoned, nanoseconds atomic.Uint64
-	buckets                        [len(ownapi.SiteCounts{}.Buckets)]atomic.Uint64
+	buckets                        [len(api.SiteCounts{}.Buckets)]atomic.Uint64
 	cause                          lastCause
 	gatewayErrors, withoutTask     recentFailures
 	// limited counts the requests that a rate limit has refused. limitedProxy is the time of the latest one that seems
@@ -28,7 +28,7 @@ type counters struct {
 // add counts a request whose response begins after latency. So a download or a stream does not count as slow.
 func (c *counters) add(status int, latency time.Duration) {
 	bucket := 0
-	for bucket < len(ownapi.LatencyBounds) && latency > ownapi.LatencyBounds[bucket] {
+	for bucket < len(api.LatencyBounds) && latency > api.LatencyBounds[bucket] {
 		bucket++
 	}
 	c.buckets[bucket].Add(1)
@@ -70,7 +70,7 @@ func (s *streak) add(from visitor) {
 
 // cause describes a request that gets a status of 500 or more.
 type cause struct {
-	kind  string // as in ownapi.SiteCounts
+	kind  string // as in api.SiteCounts
 	from  visitor
 	task  *task // may be nil
 	began time.Time
@@ -88,13 +88,13 @@ type lastCause struct {
 
 // Store notes an error.
 func (l *lastCause) Store(c cause) {
-	if c.kind == ownapi.CauseTimeout && c.task != nil {
+	if c.kind == api.CauseTimeout && c.task != nil {
 		c.task.timedOut(c.from, c.began, time.Now())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.kind = c.kind
-	if c.kind != ownapi.CauseNode {
+	if c.kind != api.CauseNode {
 		l.errors.add(c.from)
 	}
 }
@@ -122,30 +122,30 @@ func (e *exchange) causeKind() string {
 	_, unsent := errors.AsType[dialError](e.err)
 	switch {
 	case e.overloaded():
-		return ownapi.CauseNode
+		return api.CauseNode
 	case e.site.AuthURL != "" && e.granted == nil:
-		return ownapi.CauseAuth
+		return api.CauseAuth
 	case e.err == nil && e.task == nil:
-		return ownapi.CauseNode
+		return api.CauseNode
 	case e.err == nil:
-		return ownapi.CauseTask
+		return api.CauseTask
 	case handshakeFailed:
-		return ownapi.CauseHandshake
+		return api.CauseHandshake
 	case errors.Is(e.err, errTimeout):
-		return ownapi.CauseTimeout
+		return api.CauseTimeout
 	case errors.Is(e.err, errNoTask) || e.task == nil:
-		return ownapi.CauseNoTask
+		return api.CauseNoTask
 	case unsent:
 		return e.dialCause()
 	}
-	return ownapi.CauseNoAnswer
+	return api.CauseNoAnswer
 }
 
 // Counts returns what this Server has answered for each site that has had requests.
-func (s *Server) Counts() (list []ownapi.SiteCounts) {
+func (s *Server) Counts() (list []api.SiteCounts) {
 	for _, sites := range s.routes.Load().hosts {
 		for _, site := range sites {
-			c := ownapi.SiteCounts{Errors: site.counters.errors.Load(), Latency: site.counters.nanoseconds.Load()}
+			c := api.SiteCounts{Errors: site.counters.errors.Load(), Latency: site.counters.nanoseconds.Load()}
 			for i := range c.Buckets {
 				c.Buckets[i] = site.counters.buckets[i].Load()
 			}

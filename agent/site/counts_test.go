@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // reporting is a task that answers with its name, except at /report, which takes 15 s, /error and /crash.
@@ -109,7 +109,7 @@ func TestParkedUploadBlamesNoTask(t *testing.T) {
 	ctx, refuse := context.WithCancelCause(t.Context())
 	refuse(errParked)
 	e := &exchange{in: new(http.Request).WithContext(ctx), task: new(task), err: errParked}
-	if got := e.causeKind(); got != ownapi.CauseNode {
+	if got := e.causeKind(); got != api.CauseNode {
 		t.Errorf("the cause is %q", got)
 	}
 }

@@ -39,7 +39,7 @@ type exchange struct {
 	task    *task
 	err     error
 	status  int
-	reason  string // why the status is 500 or more, as in ownapi.SiteCounts, or why the address is refused
+	reason  string // why the status is 500 or more, as in api.SiteCounts, or why the address is refused
 	written int64
 	// limited is set if a rate limit has refused the request. unlogged keeps it out of the logs.
 	limited, unlogged bool

@@ -6,14 +6,14 @@ import (
 	"sync"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // bootTime is how long after a change of a site's tasks a task that has never served counts as starting. Only an update
 // waits until a task listens, and an application may need this long to start while its whole machine boots.
 const bootTime = 2 * time.Minute
 
-// recentFailures counts requests by the minute, for ownapi.FailureWindow. It is safe for concurrent use.
+// recentFailures counts requests by the minute, for api.FailureWindow. It is safe for concurrent use.
 type recentFailures struct {
 	mu      sync.Mutex
 	minutes []failingMinute
@@ -39,18 +39,18 @@ func (r *recentFailures) add(c cause, now time.Time) {
 
 func (r *recentFailures) expireLocked(now time.Time) {
 	r.minutes = slices.DeleteFunc(r.minutes, func(m failingMinute) bool {
-		return now.Sub(m.start) > ownapi.FailureWindow
+		return now.Sub(m.start) > api.FailureWindow
 	})
 }
 
-func (r *recentFailures) load(now time.Time) ownapi.RecentFailures {
+func (r *recentFailures) load(now time.Time) api.RecentFailures {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.expireLocked(now)
 	if len(r.minutes) == 0 {
-		return ownapi.RecentFailures{}
+		return api.RecentFailures{}
 	}
-	sum := ownapi.RecentFailures{Age: now.Sub(r.latest).Seconds(), Cause: r.kind, OneClient: true}
+	sum := api.RecentFailures{Age: now.Sub(r.latest).Seconds(), Cause: r.kind, OneClient: true}
 	for _, m := range r.minutes {
 		sum.Count += uint64(m.length)
 		if m.severalClients || m.first != r.minutes[0].first {
@@ -69,7 +69,7 @@ func (e *exchange) noteFailure(status int) {
 	// A task answers with these itself if it is a proxy in front of the application, as nginx often is.
 	isGatewayError := status == http.StatusBadGateway || status == http.StatusGatewayTimeout
 	switch {
-	case c.kind == ownapi.CauseNoTask:
+	case c.kind == api.CauseNoTask:
 		counters.withoutTask.add(c, time.Now())
 	case isGatewayError && e.site.Status == 0 && !e.taskIsStarting():
 		counters.gatewayErrors.add(c, time.Now())
@@ -85,9 +85,9 @@ func (e *exchange) taskIsStarting() bool {
 func (e *exchange) dialCause() string {
 	switch {
 	case timedOut(e.err) || e.task.look(time.Now(), 0).unreachable:
-		return ownapi.CauseUnreachable
+		return api.CauseUnreachable
 	case e.taskIsStarting():
-		return ownapi.CauseStarting
+		return api.CauseStarting
 	}
-	return ownapi.CauseRefused
+	return api.CauseRefused
 }

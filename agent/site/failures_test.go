@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // TestRequestsWhileStarting: as after a power failure, requests arrive before the task, and then before it listens.
@@ -20,17 +20,17 @@ func TestRequestsWhileStarting(t *testing.T) {
 			}
 		}
 		n.sites("s", "a.test:80")
-		expect("503 503 Service Unavailable", ownapi.CauseNoTask, 1, 0)
+		expect("503 503 Service Unavailable", api.CauseNoTask, 1, 0)
 		n.task("s", "t", nil)
-		expect("502 502 Bad Gateway", ownapi.CauseStarting, 1, 0)
+		expect("502 502 Bad Gateway", api.CauseStarting, 1, 0)
 		<-time.After(bootTime)
-		expect("502 502 Bad Gateway", ownapi.CauseRefused, 1, 1)
+		expect("502 502 Bad Gateway", api.CauseRefused, 1, 1)
 	})
 }
 
 func TestOccasionalFailures(t *testing.T) {
 	inBubble(t, func(*limits) {}, func(t *testing.T, n *node) {
-		expect := func(want ownapi.RecentFailures) {
+		expect := func(want api.RecentFailures) {
 			t.Helper()
 			if got := n.Counts()[0].GatewayErrors; got != want {
 				t.Errorf("got %+v, want %+v", got, want)
@@ -46,13 +46,13 @@ func TestOccasionalFailures(t *testing.T) {
 		for _, path := range []string{"/upstream", "/", "/error", "/upstream", "/"} {
 			n.do("GET", "https://a.test"+path, nil)
 		}
-		expect(ownapi.RecentFailures{Count: 1, Cause: ownapi.CauseTask, OneClient: true})
+		expect(api.RecentFailures{Count: 1, Cause: api.CauseTask, OneClient: true})
 		<-time.After(40 * time.Minute)
 		n.do("GET", "https://a.test/crash", nil, "User-Agent", "another")
-		expect(ownapi.RecentFailures{Count: 2, Cause: ownapi.CauseNoAnswer})
+		expect(api.RecentFailures{Count: 2, Cause: api.CauseNoAnswer})
 		<-time.After(40 * time.Minute)
-		expect(ownapi.RecentFailures{Count: 1, Age: 2400, Cause: ownapi.CauseNoAnswer, OneClient: true})
+		expect(api.RecentFailures{Count: 1, Age: 2400, Cause: api.CauseNoAnswer, OneClient: true})
 		<-time.After(40 * time.Minute)
-		expect(ownapi.RecentFailures{})
+		expect(api.RecentFailures{})
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
@@ -74,7 +74,7 @@ func TestRequestLimit(t *testing.T) {
 	if err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
 		t.Errorf("one more request gets %v, %v", resp, err)
 	}
-	if counts := n.Counts(); len(counts) != 1 || counts[0].Cause != ownapi.CauseNode {
+	if counts := n.Counts(); len(counts) != 1 || counts[0].Cause != api.CauseNode {
 		t.Errorf("the refusals count as %+v", counts)
 	}
 	if got := status(n.raw(2, getQuick+"\r\n")); got != http.StatusOK {

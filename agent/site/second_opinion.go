@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // When a site fails the requests of only one client, those requests may be at fault, or the client may be the site's
@@ -65,7 +65,7 @@ func (l *lastCause) claimProbe(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	isDoubtful := l.errors.length >= suspectAfter && !l.errors.severalClients && l.kind != ownapi.CauseNode
+	isDoubtful := l.errors.length >= suspectAfter && !l.errors.severalClients && l.kind != api.CauseNode
 	if !isDoubtful || now.Sub(l.probed) < suspectEvery {
 		return false
 	}

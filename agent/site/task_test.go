@@ -19,7 +19,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
@@ -337,8 +337,8 @@ func TestCausesOfErrors(t *testing.T) {
 		w.WriteHeader(http.StatusInternalServerError)
 	})
 	want := map[string]string{
-		"task.test": ownapi.CauseTask, "handshake.test": ownapi.CauseHandshake, "timeout.test": ownapi.CauseTimeout,
-		"none.test": ownapi.CauseNoAnswer, "auth.test": ownapi.CauseAuth,
+		"task.test": api.CauseTask, "handshake.test": api.CauseHandshake, "timeout.test": api.CauseTimeout,
+		"none.test": api.CauseNoAnswer, "auth.test": api.CauseAuth,
 	}
 	got := map[string]string{}
 	for host := range want {

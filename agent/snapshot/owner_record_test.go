@@ -9,6 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/engine/owners"
 )
 
+var owner = owners.Owner{UID: 1, GID: 2}
+
 // attributeOf03 is the attribute as version 0.3 has stored it.
 func attributeOf03(e snapshot.Entry) []byte {
 	e.Path = "v/f"
@@ -16,21 +18,21 @@ func attributeOf03(e snapshot.Entry) []byte {
 }
 
 func TestOwnerRecord(t *testing.T) {
-	setuid := owners.Record{Owner: owners.Owner{UID: 1, GID: 2}, Mode: 0o4755}
+	setuid := owners.Record{Owner: owner, Mode: 0o4755}
 	for name, c := range map[string]struct {
 		value []byte
 		want  owners.Record
 	}{
 		"a file of 0.3": {
 			attributeOf03(snapshot.Entry{Type: 'f', UID: 1, GID: 2, Xattrs: []snapshot.Xattr{{Name: "a", Value: "b"}}}),
-			owners.Record{Owner: owners.Owner{UID: 1, GID: 2}, Mode: 0o755, Xattrs: []owners.Xattr{{Name: "a", Value: "b"}}},
+			owners.Record{Owner: owner, Mode: 0o755, Xattrs: []owners.Xattr{{Name: "a", Value: "b"}}},
 		},
 		"a device of 0.3": {
 			attributeOf03(snapshot.Entry{Type: 'c', Mode: 0o666, Major: 1, Minor: 3}),
 			owners.Record{Mode: 0o666, Device: 'c', Major: 1, Minor: 3},
 		},
 		"a mode":             {setuid.Encode(0o755), setuid},
-		"after a real chmod": {setuid.Encode(0o700), owners.Record{Owner: owners.Owner{UID: 1, GID: 2}, Mode: 0o755}},
+		"after a real chmod": {setuid.Encode(0o700), owners.Record{Owner: owner, Mode: 0o755}},
 		"half a value":       {setuid.Encode(0o755)[:10], owners.Record{Mode: 0o755}},
 	} {
 		got, _ := owners.Parse(c.value, 0o100755)
@@ -42,7 +44,7 @@ func TestOwnerRecord(t *testing.T) {
 
 // What owners.Parse accepts is written back unchanged, as an entry of package snapshot.
 func FuzzOwnerRecord(f *testing.F) {
-	f.Add(owners.Record{Owner: owners.Owner{UID: 1, GID: 2}, Mode: 0o4755, Xattrs: []owners.Xattr{{Name: "a", Value: "b"}}}.Encode(0o755))
+	f.Add(owners.Record{Owner: owner, Mode: 0o4755, Xattrs: []owners.Xattr{{Name: "a", Value: "b"}}}.Encode(0o755))
 	f.Add(attributeOf03(snapshot.Entry{Type: 'b', Mode: 0o600, UID: 70, Major: 8}))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		r, ok := owners.Parse(value, 0o755)

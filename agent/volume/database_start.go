@@ -6,7 +6,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // The tasks of a database that fails at its first start leave snapshots without a database. The next scheduled one may
@@ -17,7 +17,7 @@ const minDatabase = 1 << 20
 
 // lacksDatabase reports whether a snapshot shows no sign of the database that an image would create.
 func lacksDatabase(h snapshot.Header, v *state.VolumeSet, image string) bool {
-	if database.IsPostgres(image) && followsWAL(v) {
+	if dbimage.IsPostgres(image) && followsWAL(v) {
 		return h.Postgres == nil
 	}
 	return h.Size < minDatabase
@@ -36,7 +36,7 @@ type databaseWatch struct {
 func (w *databaseWatch) check(ctx context.Context, v *state.VolumeSet) (isDue bool, again <-chan time.Time) {
 	for _, t := range w.tasks(v) {
 		image := t.Spec.ContainerSpec.Image
-		if !isLive(t) || t.Task.Hook || !database.IsServer(image) {
+		if !isLive(t) || t.Task.Hook || !dbimage.IsServer(image) {
 			continue
 		}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/durable"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -103,10 +103,10 @@ func (s *set) fork(ctx context.Context, name string, size int64) (string, error)
 	} else if err != nil {
 		return "", err
 	}
-	if had, err := d.Describe(ctx, []string{fork}); err == nil && had[0].Labels[docker.LabelForkOf] == name {
+	if had, err := d.Describe(ctx, []string{fork}); err == nil && had[0].Labels[executor.LabelForkOf] == name {
 		return fork, nil
 	}
-	labels := map[string]string{docker.LabelForkOf: name}
+	labels := map[string]string{executor.LabelForkOf: name}
 	if err := s.n.cfg.Rename(ctx, name, fork, labels); !errors.Is(err, errors.ErrUnsupported) {
 		return fork, err
 	}

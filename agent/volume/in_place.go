@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -56,7 +56,7 @@ func (n *Node) awaitRestore(t state.AssignedTask, a state.Assignments) error {
 	for _, s := range a.VolumeSets {
 		isTarget := s.InPlace && s.Change != nil && s.Change.To == self
 		if isTarget && mounts(t, &s, a.Nodes[self].Hostname) {
-			return task.Temporary(reason.Errorf("waits for the restore of %s", s.PublicName()))
+			return worker.Temporary(reason.Errorf("waits for the restore of %s", s.PublicName()))
 		}
 	}
 	return nil
@@ -84,7 +84,7 @@ func (n *Node) Admit(ctx context.Context, t state.AssignedTask) error {
 				continue
 			}
 			if _, err := n.diskOf(&s).Describe(ctx, []string{name}); errors.Is(err, disk.ErrNoVolume) {
-				return task.Temporary(whyPathVanished(s.Paths[name], self).Err())
+				return worker.Temporary(whyPathVanished(s.Paths[name], self).Err())
 			}
 		}
 	}

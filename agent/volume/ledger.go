@@ -21,7 +21,7 @@ import (
 // LedgerFile, in LedgerConfig.Dir, has the storedLedger.
 const LedgerFile = "volumes.json"
 
-// Engine lists the node's volumes (docker.Executor).
+// Engine lists the node's volumes (executor.Executor).
 type Engine interface {
 	DataVolumes(ctx context.Context) ([]state.Volume, error)
 	DataPaths(ctx context.Context) ([]state.DataPath, error)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -55,7 +55,7 @@ func (l *Ledger) Needed(ctx context.Context, names []string) ([]string, error) {
 		used = append(used, state.LocalVolumes(t.Spec.ContainerSpec)...)
 	}
 
-	isFree := func(name string) bool { return docker.IsRandomName(name) && !slices.Contains(used, name) }
+	isFree := func(name string) bool { return executor.IsRandomName(name) && !slices.Contains(used, name) }
 	return slices.DeleteFunc(slices.Clone(names), isFree), nil
 }
 
@@ -132,7 +132,7 @@ func (l *Ledger) Admit(ctx context.Context, t state.AssignedTask) error {
 	for _, name := range l.expected(t, a) {
 		exists, err := l.cfg.Engine.HasVolume(ctx, name)
 		if err != nil {
-			return task.Temporary(err)
+			return worker.Temporary(err)
 		}
 		if exists {
 			continue
@@ -146,7 +146,7 @@ func (l *Ledger) Admit(ctx context.Context, t state.AssignedTask) error {
 		}
 
 		if isAwaited || l.isRestorable(a, name) {
-			return task.Temporary(l.whyVanished(a, name).Err())
+			return worker.Temporary(l.whyVanished(a, name).Err())
 		}
 	}
 

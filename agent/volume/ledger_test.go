@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -165,7 +165,7 @@ func TestVanishedVolume(t *testing.T) {
 				c.then(l, volume)
 
 				err := l.Admit(t.Context(), l.task)
-				waits := errors.Is(err, task.ErrTemporary) && reason.FromError(err).Code == reason.VolumeVanished
+				waits := errors.Is(err, worker.ErrTemporary) && reason.FromError(err).Code == reason.VolumeVanished
 				if waits != c.waits || (err != nil) != c.waits {
 					t.Errorf("Admit() = %v, want the task to wait: %t", err, c.waits)
 				}

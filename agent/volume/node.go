@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/volume/lease"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -198,7 +198,7 @@ func (n *Node) Permit(t state.AssignedTask) error {
 			why = "neither the leader nor all nodes with their copies answer"
 		}
 		if why != "" {
-			return task.Temporary(reason.Errorf("waits for the volumes %s: %s", strings.Join(s.Volumes, ", "), why))
+			return worker.Temporary(reason.Errorf("waits for the volumes %s: %s", strings.Join(s.Volumes, ", "), why))
 		}
 	}
 	return n.awaitRestore(t, a)

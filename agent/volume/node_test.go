@@ -21,7 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/volume/lease"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -434,7 +434,7 @@ func TestPauseWithoutALease(t *testing.T) {
 	paused := func() (is bool) { d.with(func() { is = d.paused }); return is }
 	w.with(func() { w.silent = true })
 	w.update(func(s *state.VolumeSet) { s.Terms, s.Policy.Failover, s.Obeyed.Wait = 8, time.Minute, time.Minute })
-	if err := n.Permit(db); !errors.Is(err, task.ErrTemporary) {
+	if err := n.Permit(db); !errors.Is(err, worker.ErrTemporary) {
 		t.Errorf("a task may start: %v", err)
 	}
 	w.await("the pause", func(s *state.VolumeSet) bool { return s.Status.Fenced && paused() })

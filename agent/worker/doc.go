@@ -30,6 +30,7 @@
 // Concurrency: Run owns one goroutine per task, one that saves the record, and one that removes what earlier processes
 // have left behind. Only its task's goroutine calls a Controller, one call at a time.
 //
-// Not here: which tasks there are (agent/manager/dispatch receives them), containers (agent/worker/executor), networks and draining
-// (agent/node/dataplane). Package tasktest has an executor in memory, and the conformance suite for executors.
+// Not here: which tasks there are (agent/manager/dispatch receives them), containers (agent/worker/executor), networks
+// and draining (agent/node/dataplane). Package workertest has an executor in memory, and the conformance suite for
+// executors.
 package worker

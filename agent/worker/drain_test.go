@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -50,7 +50,7 @@ func drained(t *testing.T, grace time.Duration) (*node, *drains, state.AssignedT
 }
 
 func networked(args ...string) state.AssignedTask {
-	at := tasktest.NewTask(args...)
+	at := workertest.NewTask(args...)
 	at.Task.Networks = []state.Attachment{
 		{NetworkID: "n", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.1.2/24")}},
 	}
@@ -176,7 +176,7 @@ func TestNothingToDrain(t *testing.T) {
 	n, d := newNode(t), newDrains()
 	n.drain = d.drain
 	n.start()
-	alone, held := tasktest.NewTask("run"), networked("run")
+	alone, held := workertest.NewTask("run"), networked("run")
 	n.assign(alone, desired(held, swarm.TaskStateReady))
 	n.wait(alone.Task.ID, "running started")
 	n.wait(held.Task.ID, "ready prepared")

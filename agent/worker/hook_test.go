@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -13,7 +13,7 @@ import (
 func TestHookTimeout(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	hook, job := tasktest.NewTask("run"), tasktest.NewTask("run")
+	hook, job := workertest.NewTask("run"), workertest.NewTask("run")
 	hook.Task.Hook, hook.ServiceLabels = true, map[string]string{state.LabelUpdateTimeout: "1s"}
 	job.ServiceLabels = hook.ServiceLabels
 	both := []state.AssignedTask{desired(hook, swarm.TaskStateComplete), desired(job, swarm.TaskStateComplete)}

@@ -10,14 +10,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // globalTask returns a task that no other node can replace.
 func globalTask() state.AssignedTask {
-	t := named("global", tasktest.NewTask("run"))
+	t := named("global", workertest.NewTask("run"))
 	t.Task.Slot = 0
 	return t
 }
@@ -38,7 +38,7 @@ func (n *node) shutDown(tasks ...state.AssignedTask) {
 
 // boot starts the node with its last tasks, and without a session.
 func (n *node) boot(tasks ...state.AssignedTask) {
-	n.leaderless = &task.Leaderless{
+	n.leaderless = &worker.Leaderless{
 		Assignments:    func() state.Assignments { return state.Assignments{} },
 		UnnamedVolumes: func(context.Context, string) ([]string, error) { return nil, nil },
 	}
@@ -68,7 +68,7 @@ func (n *node) wantReports(t state.AssignedTask, want ...string) {
 const replicaWaits = "web.1: it serves no site, and may have been replaced on another node"
 
 func TestLeaderAdoptsRestartedTask(t *testing.T) {
-	n, global, replica := newNode(t), globalTask(), tasktest.NewTask("run")
+	n, global, replica := newNode(t), globalTask(), workertest.NewTask("run")
 	n.shutDown(global, replica)
 	n.boot(global, replica)
 	n.w.ContinueAlone()
@@ -101,7 +101,7 @@ func TestLeaderStopsRestartedTask(t *testing.T) {
 }
 
 func TestLeaderAnswersInTime(t *testing.T) {
-	n, global, replica := newNode(t), globalTask(), tasktest.NewTask("run")
+	n, global, replica := newNode(t), globalTask(), workertest.NewTask("run")
 	n.shutDown(global, replica)
 	n.boot(global, replica)
 	n.awaitWaiting("global: it is about to start again", replicaWaits)
@@ -116,7 +116,7 @@ func TestLeaderAnswersInTime(t *testing.T) {
 func TestLeaderAnswersDuringRestart(t *testing.T) {
 	n, global := newNode(t), globalTask()
 	n.shutDown(global)
-	n.permit = func(context.Context, state.AssignedTask) error { return task.Temporary(errors.New("not yet")) }
+	n.permit = func(context.Context, state.AssignedTask) error { return worker.Temporary(errors.New("not yet")) }
 	n.boot(global)
 	n.w.ContinueAlone()
 	n.awaitState(global, swarm.TaskStateReady)

@@ -5,13 +5,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // TestFailedPreStop: the failure is reported, and keeps a task neither from ending nor from being removed.
 func TestFailedPreStop(t *testing.T) {
-	n, stopped, removed := newNode(t), tasktest.NewTask("run"), tasktest.NewTask("run")
+	n, stopped, removed := newNode(t), workertest.NewTask("run"), workertest.NewTask("run")
 	stopped.Spec.ContainerSpec.Labels = map[string]string{state.LabelPreStop: "false"}
 	removed.Spec.ContainerSpec.Labels = stopped.Spec.ContainerSpec.Labels
 	n.assign(stopped, removed)

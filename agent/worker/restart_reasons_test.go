@@ -3,14 +3,14 @@ package worker_test
 import (
 	"testing"
 
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // A status that the managers have missed keeps its reasons when the next process reports it again.
 func TestReasonsAreReportedAfterRestart(t *testing.T) {
 	n := newNode(t)
-	at := tasktest.NewTask("run")
+	at := workertest.NewTask("run")
 	id := at.Task.ID
 	n.assign(at)
 	n.wait(id, "running started")

@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -29,11 +29,11 @@ func (n *node) awaitWaiting(want ...string) {
 
 func TestWaiting(t *testing.T) {
 	n := newNode(t)
-	runs := named("runs", tasktest.NewTask("run"))
-	crashed := named("crashed", tasktest.NewTask("exit", "3"))
-	held := named("held", desired(tasktest.NewTask("run"), swarm.TaskStateReady))
-	job := named("job", desired(tasktest.NewTask("exit", "0"), swarm.TaskStateComplete))
-	old := named("old", desired(tasktest.NewTask("run"), swarm.TaskStateShutdown))
+	runs := named("runs", workertest.NewTask("run"))
+	crashed := named("crashed", workertest.NewTask("exit", "3"))
+	held := named("held", desired(workertest.NewTask("run"), swarm.TaskStateReady))
+	job := named("job", desired(workertest.NewTask("exit", "0"), swarm.TaskStateComplete))
+	old := named("old", desired(workertest.NewTask("run"), swarm.TaskStateShutdown))
 	n.assign(runs, crashed, held, job, old)
 	n.wait(runs.Task.ID, "running started")
 	n.wait(job.Task.ID, "complete finished")

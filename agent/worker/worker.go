@@ -90,8 +90,8 @@ type Worker struct {
 	contact  contact
 }
 
-// NewWorker checks the configuration.
-func NewWorker(cfg Config) (*Worker, error) {
+// New checks the configuration.
+func New(cfg Config) (*Worker, error) {
 	if cfg.Executor == nil {
 		return nil, errors.New("worker: no executor")
 	}

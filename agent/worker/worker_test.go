@@ -19,8 +19,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"go.uber.org/goleak"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -43,15 +43,15 @@ func (x xor) Open(ad, sealed []byte) ([]byte, error) { return x.Seal(ad, sealed)
 // with the next start.
 type node struct {
 	t      *testing.T
-	engine *tasktest.Engine
+	engine *workertest.Engine
 	dir    string
-	w      *task.Worker
+	w      *worker.Worker
 	drain  func(context.Context, state.AssignedTask) error
 	permit func(context.Context, state.AssignedTask) error
 	sever  func(string) bool
 	stop   func()
 
-	leaderless *task.Leaderless
+	leaderless *worker.Leaderless
 
 	listeners func(context.Context, string) ([]netip.AddrPort, error)
 	probe     func(context.Context, state.AssignedTask, state.Site) string
@@ -64,7 +64,7 @@ type node struct {
 func newNode(t *testing.T) *node {
 	n := &node{
 		t:       t,
-		engine:  tasktest.NewEngine(),
+		engine:  workertest.NewEngine(),
 		dir:     t.TempDir(),
 		stop:    func() {},
 		reports: map[string][]swarm.TaskStatus{},
@@ -77,7 +77,7 @@ func newNode(t *testing.T) *node {
 func (n *node) start() {
 	n.t.Helper()
 	n.stop()
-	w, err := task.NewWorker(task.Config{
+	w, err := worker.New(worker.Config{
 		Executor: n.engine.Executor(),
 		Report:   n.report,
 		Dir:      n.dir,
@@ -199,7 +199,7 @@ func TestTransitions(t *testing.T) {
 			[]string{"run"}, []string{"shutdown shutdown"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n, at := newNode(t), tasktest.NewTask(c.args...)
+			n, at := newNode(t), workertest.NewTask(c.args...)
 			if c.make != nil {
 				c.make(&at)
 			}
@@ -213,7 +213,7 @@ func TestTransitions(t *testing.T) {
 }
 
 func TestReadyTaskStarts(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.assign(desired(at, swarm.TaskStateReady))
 	n.wait(at.Task.ID, "ready prepared")
 	n.assign(at)
@@ -222,7 +222,7 @@ func TestReadyTaskStarts(t *testing.T) {
 
 // A task without a permit is prepared, and rejected when it is to start.
 func TestPermit(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.permit = func(_ context.Context, t state.AssignedTask) error {
 		if t.Task.ID == at.Task.ID {
 			return errors.New("its port is taken")
@@ -237,7 +237,7 @@ func TestPermit(t *testing.T) {
 }
 
 func TestShutdownAndRemove(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.assign(at)
 	n.wait(at.Task.ID, "running started")
 	n.assign(desired(at, swarm.TaskStateShutdown))
@@ -259,7 +259,7 @@ func TestShutdownAndRemove(t *testing.T) {
 
 // A running task that leaves the assignment is stopped and removed.
 func TestUnassigned(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.assign(at)
 	n.wait(at.Task.ID, "running started")
 	n.assign()
@@ -272,7 +272,7 @@ func TestUnassigned(t *testing.T) {
 }
 
 func TestEndFreesTheNetwork(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.assign(at)
 	n.wait(at.Task.ID, "running started")
 	n.engine.Exit(at.Task.ID, 1)
@@ -289,7 +289,7 @@ func TestEndFreesTheNetwork(t *testing.T) {
 }
 
 func TestSandboxDies(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.assign(at)
 	n.wait(at.Task.ID, "running started")
 	n.engine.KillSandbox(at.Task.ID)
@@ -297,7 +297,7 @@ func TestSandboxDies(t *testing.T) {
 }
 
 func TestEngineAway(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.engine.SetAway(true)
 	n.assign(at)
 	n.wait(at.Task.ID, "preparing preparing: cannot connect to the engine")
@@ -318,7 +318,7 @@ func TestEngineAway(t *testing.T) {
 // can replace it. Its container is stopped when the engine is back. A task that writes to a volume is not cut off: no
 // other task may write there at the same time.
 func TestEngineGivenUp(t *testing.T) {
-	n, web, db := newNode(t), tasktest.NewTask("run"), tasktest.NewTask("run")
+	n, web, db := newNode(t), workertest.NewTask("run"), workertest.NewTask("run")
 	db.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "data", Target: "/data"}}
 	var givenUp atomic.Bool
 	var cut sync.Map
@@ -357,7 +357,7 @@ func TestEngineGivenUp(t *testing.T) {
 
 // A restarted worker continues where it was, from its own record or from what the managers know.
 func TestRestart(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.assign(at)
 	n.wait(at.Task.ID, "running started")
 	before := len(n.reported(at.Task.ID))
@@ -387,13 +387,13 @@ func TestUnusableRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.start()
-	at := tasktest.NewTask("run")
+	at := workertest.NewTask("run")
 	n.assign(at)
 	n.wait(at.Task.ID, "running started")
 }
 
 func TestRecordIsSealed(t *testing.T) {
-	n, at := newNode(t), tasktest.NewTask("run")
+	n, at := newNode(t), workertest.NewTask("run")
 	n.assign(at)
 	n.wait(at.Task.ID, "running started")
 	n.stop()
@@ -405,7 +405,7 @@ func TestRecordIsSealed(t *testing.T) {
 
 // Tasks that an earlier process has left behind are removed, but only when the node has its assignment.
 func TestLeftovers(t *testing.T) {
-	n, left, kept := newNode(t), tasktest.NewTask("run"), tasktest.NewTask("run")
+	n, left, kept := newNode(t), workertest.NewTask("run"), workertest.NewTask("run")
 	n.assign(left, kept)
 	n.wait(left.Task.ID, "running started")
 	n.wait(kept.Task.ID, "running started")
@@ -424,21 +424,21 @@ func TestLeftovers(t *testing.T) {
 
 // Stop does not wait any more when the worker ends.
 func TestStopEndsWithTheWorker(t *testing.T) {
-	n, a := newNode(t), tasktest.NewTask("run")
+	n, a := newNode(t), workertest.NewTask("run")
 	n.assign(a)
 	n.wait(a.Task.ID, "running started")
 	n.engine.SetAway(true)
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.w.Stop(t.Context()) }()
 	n.stop()
-	if err := <-stopped; !errors.Is(err, task.ErrEnded) {
+	if err := <-stopped; !errors.Is(err, worker.ErrEnded) {
 		t.Errorf("Stop: %v", err)
 	}
 	n.engine.SetAway(false)
 }
 
 func TestStop(t *testing.T) {
-	n, a, b := newNode(t), tasktest.NewTask("run"), tasktest.NewTask("run")
+	n, a, b := newNode(t), workertest.NewTask("run"), workertest.NewTask("run")
 	n.assign(a, b)
 	n.wait(a.Task.ID, "running started")
 	n.wait(b.Task.ID, "running started")
@@ -459,10 +459,11 @@ func TestStop(t *testing.T) {
 }
 
 func TestNewWorkerChecks(t *testing.T) {
-	if _, err := task.NewWorker(task.Config{}); err == nil {
+	if _, err := worker.New(worker.Config{}); err == nil {
 		t.Error("a worker without executor")
 	}
-	if _, err := task.NewWorker(task.Config{Executor: tasktest.NewEngine().Executor(), Dir: "/nowhere"}); err == nil {
+	incomplete := worker.Config{Executor: workertest.NewEngine().Executor(), Dir: "/nowhere"}
+	if _, err := worker.New(incomplete); err == nil {
 		t.Error("a record without sealer")
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // egressKey is the key of a service that lists what its tasks may reach outside the swarm. Its value is a list of
@@ -39,7 +39,7 @@ func (l *load) prepareEgress(name string, service map[string]any) {
 func (l *load) addEgress(name string, labels map[string]string) {
 	service, _ := valueAt(l.model["services"], name).(map[string]any)
 	value, isSet := service[egressKey]
-	_, isLabeled := labels[egresslist.Label]
+	_, isLabeled := labels[egress.Label]
 	at := []string{"services", name, egressKey}
 	switch {
 	case !isSet:
@@ -48,12 +48,12 @@ func (l *load) addEgress(name string, labels map[string]string) {
 		l.errorAbout(at, "%s has no value: write [] to allow nothing, or remove the key to allow everything", egressKey)
 		return
 	case isLabeled:
-		l.errorAbout(at, "%s: deploy.labels has %s, too: keep one of them", egressKey, egresslist.Label)
+		l.errorAbout(at, "%s: deploy.labels has %s, too: keep one of them", egressKey, egress.Label)
 		return
-	case value == egresslist.None:
+	case value == egress.None:
 		value = nil
 	}
-	var entries []egresslist.Entry
+	var entries []egress.Entry
 	for _, item := range flattened(value) {
 		more, err := egressEntries(item)
 		if err != nil {
@@ -62,12 +62,12 @@ func (l *load) addEgress(name string, labels map[string]string) {
 		}
 		entries = append(entries, more...)
 	}
-	list, err := egresslist.New(entries...)
+	list, err := egress.New(entries...)
 	if err != nil {
 		l.errorAbout(at, "%s has %w", egressKey, err)
 		return
 	}
-	labels[egresslist.Label] = list.String()
+	labels[egress.Label] = list.String()
 }
 
 // flattened returns the items of a list and of the lists in it, which come from aliases.
@@ -82,7 +82,7 @@ func flattened(value any) (all []any) {
 	return all
 }
 
-func egressEntries(item any) (entries []egresslist.Entry, _ error) {
+func egressEntries(item any) (entries []egress.Entry, _ error) {
 	texts, isText := item.(string)
 	if !isText {
 		return nil, errors.New("write a list of texts such as [public, api.example.com:443], without a space " +
@@ -90,7 +90,7 @@ func egressEntries(item any) (entries []egresslist.Entry, _ error) {
 	}
 	for text := range strings.SplitSeq(texts, ",") {
 		text = strings.TrimSpace(text)
-		e, err := egresslist.ParseEntry(text)
+		e, err := egress.ParseEntry(text)
 		if err != nil {
 			return nil, fmt.Errorf("%q: %w", text, err)
 		}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // egressOf loads files, and returns the label of the service or job web, "-" without one, or the error.
@@ -24,7 +24,7 @@ func egressOf(t *testing.T, texts ...string) string {
 		return strings.ReplaceAll(err.Error(), dir+string(filepath.Separator), "")
 	}
 	for _, s := range stack.Services {
-		if list, found := s.Spec.Labels[egresslist.Label]; found && s.Key == "web" {
+		if list, found := s.Spec.Labels[egress.Label]; found && s.Key == "web" {
 			return list
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // written is a value as the files have it.
@@ -33,7 +33,7 @@ var wholeValues = map[string]func(*swarm.ContainerSpec) []string{
 }
 
 // labelValues are the keys of a service that become labels.
-var labelValues = map[string]string{webKey: state.LabelWeb, egressKey: egresslist.Label}
+var labelValues = map[string]string{webKey: state.LabelWeb, egressKey: egress.Label}
 
 // gapFinder collects the gaps of one service.
 type gapFinder struct {

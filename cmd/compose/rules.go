@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Rules are the managers' validations of single specs, which do not depend on the swarm's state. If they refuse a spec,
@@ -44,7 +44,7 @@ var specParts = []specPart{
 		s.Labels = maps.Clone(s.Labels)
 		maps.DeleteFunc(s.Labels, func(key, _ string) bool { return slices.Contains(state.CopyLabels(), key) })
 	}},
-	{egressKey, withoutLabel(egresslist.Label)},
+	{egressKey, withoutLabel(egress.Label)},
 	{"deploy.resources", func(s *serviceSpec, _ *containerSpec) { s.TaskTemplate.Resources = nil }},
 	{"deploy.restart_policy", func(s *serviceSpec, _ *containerSpec) { s.TaskTemplate.RestartPolicy = nil }},
 	{"deploy.placement.constraints", withoutPlacement(func(p *swarm.Placement) { p.Constraints = nil })},

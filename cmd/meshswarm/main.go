@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/contexts"
 	"github.com/meshswarm/meshswarm/cmd/internal/dashboard"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
-	manual "github.com/meshswarm/meshswarm/cmd/internal/manpage"
+	"github.com/meshswarm/meshswarm/cmd/internal/manpage"
 	"github.com/meshswarm/meshswarm/cmd/internal/network"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/notify"
@@ -86,7 +86,7 @@ func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 			access.Command(p), notify.Command(p), swarm.BackupCommand(p), here("restore"), upgrade.Command(p))
 		machine := helpGroup("Machine",
 			here("up"), here("down"), here("boot"), here("leave"), here("doctor"), here("support-bundle"), here("lab"),
-			p.VersionCommand(handover), completion.Command(p), manual.Command(p), here("uninstall"))
+			p.VersionCommand(handover), completion.Command(p), manpage.Command(p), here("uninstall"))
 		hidden := []*cli.Command{completion.CompleteCommand(p), p.DialStdioCommand(), here("enroll")}
 		return slices.Concat(everyday, applications, wholeSwarm, machine, hidden)
 	}

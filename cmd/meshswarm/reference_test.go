@@ -9,14 +9,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	manual "github.com/meshswarm/meshswarm/cmd/internal/manpage"
+	"github.com/meshswarm/meshswarm/cmd/internal/manpage"
 )
 
 // TestReference: docs/reference/commands.md has the content of the commands' help. UPDATE_SCRIPTS=1 rewrites it.
 func TestReference(t *testing.T) {
 	const path = "../../docs/reference/commands.md"
 	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
-	want := manual.Markdown(manual.Entries(p.App()))
+	want := manpage.Markdown(manpage.Entries(p.App()))
 	if os.Getenv("UPDATE_SCRIPTS") != "" {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -34,7 +34,7 @@ func TestReference(t *testing.T) {
 // TestEntries: every command and every flag has a description.
 func TestEntries(t *testing.T) {
 	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
-	for _, e := range manual.Entries(p.App()) {
+	for _, e := range manpage.Entries(p.App()) {
 		if e.Usage == "" || strings.HasSuffix(e.Usage, ".") {
 			t.Errorf("%s: usage %q is not one line without a full stop", e.Name, e.Usage)
 		}

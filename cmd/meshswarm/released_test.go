@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	manual "github.com/meshswarm/meshswarm/cmd/internal/manpage"
+	"github.com/meshswarm/meshswarm/cmd/internal/manpage"
 	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 )
 
@@ -78,7 +78,7 @@ func flagMeaning(f cli.Flag) string {
 	}
 	return kind + ", default " + strings.NewReplacer(
 		command.DefaultDataDir(), "/var/lib/meshswarm", command.DefaultSocket(), "/run/meshswarm/meshswarm.sock",
-		command.DefaultLabDir(), "~/.local/state/meshswarm/lab", manual.DefaultDir(), "/usr/local/share/man",
+		command.DefaultLabDir(), "~/.local/state/meshswarm/lab", manpage.DefaultDir(), "/usr/local/share/man",
 	).Replace(value)
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -26,7 +26,7 @@ import (
 type upgradeSwarm struct {
 	mu       sync.Mutex
 	nodes    map[string]*swarm.Node
-	programs map[string]*ownapi.Program
+	programs map[string]*api.Program
 	failing  string // the node that keeps its program
 	breaks   string // the node that can start no container with another program
 	noLeader bool
@@ -37,7 +37,7 @@ type upgradeSwarm struct {
 var noStart = swarm.NodeStatus{State: swarm.NodeStateDisconnected, Message: state.NoStart + ": forbidden"}
 
 func newUpgradeSwarm() *upgradeSwarm {
-	s := &upgradeSwarm{nodes: map[string]*swarm.Node{}, programs: map[string]*ownapi.Program{}}
+	s := &upgradeSwarm{nodes: map[string]*swarm.Node{}, programs: map[string]*api.Program{}}
 	s.level = state.Level
 	for _, name := range []string{"a-leader", "w10", "w2", "z-manager"} {
 		n := &swarm.Node{ID: name, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
@@ -47,7 +47,7 @@ func newUpgradeSwarm() *upgradeSwarm {
 		}
 		state.SetProgram(&n.Description, state.Program{Version: "1.0", Level: state.Level})
 		s.nodes[name] = n
-		s.programs[name] = &ownapi.Program{Version: "1.0", Arch: runtime.GOARCH, SHA256: "old", InstalledSHA256: "old"}
+		s.programs[name] = &api.Program{Version: "1.0", Arch: runtime.GOARCH, SHA256: "old", InstalledSHA256: "old"}
 	}
 	return s
 }
@@ -63,8 +63,8 @@ func (s *upgradeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer = system.Info{Swarm: swarm.Info{NodeID: "a-leader", ControlAvailable: true}}
 	case s.noLeader && path[0] != "meshswarm":
 		w.WriteHeader(http.StatusServiceUnavailable)
-	case r.URL.Path == ownapi.PathIndex:
-		w.Header().Set(ownapi.LevelHeader, fmt.Sprint(s.level))
+	case r.URL.Path == api.PathIndex:
+		w.Header().Set(api.LevelHeader, fmt.Sprint(s.level))
 	case len(path) == 2:
 		var all []*swarm.Node
 		for _, n := range s.nodes {
@@ -179,7 +179,7 @@ func TestUpgradeCommand(t *testing.T) {
 			args: "--to DIR self", says: state.ErrOldSwarm.Error(), fails: true,
 			prepare: func(s *upgradeSwarm) {
 				s.noLeader = true
-				s.programs["self"] = &ownapi.Program{Version: "0.4.0", Arch: runtime.GOARCH}
+				s.programs["self"] = &api.Program{Version: "0.4.0", Arch: runtime.GOARCH}
 			},
 		},
 		"a node that was down when the level rose": {

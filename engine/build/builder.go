@@ -14,7 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sys/unix"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
 
@@ -35,10 +35,10 @@ const (
 
 // Config is what a Builder needs.
 type Config struct {
-	Images images.Steps
+	Images imagestore.Steps
 	Runner Runner
 	// PullOptions returns the settings for registries, without a login.
-	PullOptions func() (images.PullOptions, error)
+	PullOptions func() (imagestore.PullOptions, error)
 	// Firewall returns the node's present firewall. If it is nil, a build with the option egress=public fails.
 	Firewall func() *firewall.Firewall
 	// Outer is nil if the builder is a part of the node's engine.
@@ -131,7 +131,7 @@ func (b *Builder) build(ctx context.Context, req *request, out *output) (digest.
 
 // attempt runs a build. The caller has the turn.
 func (b *Builder) attempt(ctx context.Context, req *request, out *output) (digest.Digest, error) {
-	j := &job{Builder: b, request: req, out: out, bases: map[string]images.Image{}, made: map[string]bool{}}
+	j := &job{Builder: b, request: req, out: out, bases: map[string]imagestore.Image{}, made: map[string]bool{}}
 	defer func() {
 		for _, release := range j.held {
 			release()
@@ -207,7 +207,7 @@ func (b *Builder) shrink(bytes int64) int64 {
 
 // PruneStepsOf removes the steps that only led to images which are gone, and returns the bytes that it has freed. While
 // a build runs, they stay in the cache.
-func (b *Builder) PruneStepsOf(gone []images.Image) int64 {
+func (b *Builder) PruneStepsOf(gone []imagestore.Image) int64 {
 	return b.ifIdle(func() int64 {
 		freed, err := b.cfg.Images.PruneStepsOf(gone)
 		b.logPruning(err)

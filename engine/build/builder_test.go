@@ -31,7 +31,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"go.uber.org/goleak"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -60,13 +60,13 @@ func newNode(t *testing.T) *node {
 
 func (n *node) start() {
 	log := slog.New(slog.NewTextHandler(n.Output(), nil))
-	store, err := images.Open(n.dir, log)
+	store, err := imagestore.Open(n.dir, log)
 	if err != nil {
 		n.Fatal(err)
 	}
 	n.Builder = New(Config{
-		Images: images.Steps{Store: store}, Runner: (*fakeRunner)(n), Dir: n.dir, Logger: log,
-		PullOptions: func() (images.PullOptions, error) { return images.PullOptions{}, nil },
+		Images: imagestore.Steps{Store: store}, Runner: (*fakeRunner)(n), Dir: n.dir, Logger: log,
+		PullOptions: func() (imagestore.PullOptions, error) { return imagestore.PullOptions{}, nil },
 	})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Form = r.URL.Query()

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 func TestCache(t *testing.T) {
@@ -210,7 +210,7 @@ func TestPruneStepsOf(t *testing.T) {
 	if _, err := n.cfg.Images.Remove("old", false); err != nil {
 		t.Fatal(err)
 	}
-	if freed := n.PruneStepsOf([]images.Image{old}); freed < 100<<10 {
+	if freed := n.PruneStepsOf([]imagestore.Image{old}); freed < 100<<10 {
 		t.Errorf("%d bytes were freed", freed)
 	}
 	n.ran()

@@ -16,8 +16,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/engine/build/dockerfile"
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
-	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 // job is the one build that is running.
@@ -26,18 +26,18 @@ type job struct {
 	*request
 	out *output
 	// bases are the images that the Dockerfile names. held are the functions that release them when the build ends.
-	bases map[string]images.Image
+	bases map[string]imagestore.Image
 	held  []func()
 	built map[*dockerfile.Stage]state
 	// made has the keys of the steps that this build has begun.
 	made  map[string]bool
-	proxy buildproxy.BuildProxy
+	proxy proxyenv.BuildProxy
 }
 
 // state is a stage after some of its steps.
 type state struct {
 	// image has the files. It has no ID before the first step from scratch.
-	image   images.Image
+	image   imagestore.Image
 	history []ocispec.History
 }
 
@@ -46,14 +46,14 @@ func (j *job) run(ctx context.Context) (digest.Digest, error) {
 	switch {
 	case !j.publicOnly:
 		settings, _ := j.cfg.PullOptions() // an error is about registries, and a pull reports it
-		j.proxy = buildproxy.NewBuildProxy(settings.Proxy)
+		j.proxy = proxyenv.NewBuildProxy(settings.Proxy)
 	case j.cfg.Firewall == nil:
 		return "", errors.New("this builder cannot confine a build to public addresses")
 	default: // the node's proxy would reach private addresses for the build
 		j.out.print("Note: RUN and ADD reach only public addresses, without the node's HTTP proxy, because an admin " +
 			"has confined this stack")
 	}
-	variables, proxyNote := j.proxy.Variables(buildproxy.Build{
+	variables, proxyNote := j.proxy.Variables(proxyenv.Build{
 		Args: j.plan.Args, ExtraHosts: j.limits.ExtraHosts, IsDeployers: j.stack != "",
 	})
 	j.plan.Proxies = variables
@@ -89,7 +89,7 @@ func (j *job) run(ctx context.Context) (digest.Digest, error) {
 }
 
 // base returns an image by its name or ID, and keeps it until the build ends.
-func (j *job) base(ctx context.Context, name string) (image images.Image, err error) {
+func (j *job) base(ctx context.Context, name string) (image imagestore.Image, err error) {
 	ref, err := reference.ParseAnyReference(name)
 	if err != nil {
 		return image, fmt.Errorf("%.200q is neither a stage nor the name of an image: %w", name, err)
@@ -111,7 +111,7 @@ func (j *job) base(ctx context.Context, name string) (image images.Image, err er
 }
 
 // anyBase returns the store's image with a name or an ID, or else the registry's.
-func (j *job) anyBase(ctx context.Context, name string, ref reference.Reference) (images.Image, error) {
+func (j *job) anyBase(ctx context.Context, name string, ref reference.Reference) (imagestore.Image, error) {
 	image, err := j.cfg.Images.Get(ref.String())
 	suits := err == nil && j.suits(image)
 	// The image of another Compose service is a named context, and in no registry.
@@ -123,20 +123,20 @@ func (j *job) anyBase(ctx context.Context, name string, ref reference.Reference)
 	}
 	o, err := j.pullOptions(named)
 	if err != nil {
-		return images.Image{}, err
+		return imagestore.Image{}, err
 	}
 	j.out.print("Pulling " + reference.FamiliarString(named))
 	return j.cfg.Images.Pull(ctx, named, o, j.out.progress)
 }
 
 // suits reports whether this machine can run an image.
-func (j *job) suits(image images.Image) bool {
+func (j *job) suits(image imagestore.Image) bool {
 	its := image.Config.Platform
-	return its.Architecture == "" || images.Machine(j.plan.Platform).Match(its)
+	return its.Architecture == "" || imagestore.Machine(j.plan.Platform).Match(its)
 }
 
 // pullOptions returns the settings for an image's registry, with the request's login for it.
-func (j *job) pullOptions(ref reference.Named) (images.PullOptions, error) {
+func (j *job) pullOptions(ref reference.Named) (imagestore.PullOptions, error) {
 	o, err := j.cfg.PullOptions()
 	host := reference.Domain(ref)
 	for server, login := range j.logins {
@@ -203,7 +203,7 @@ func (j *job) publish(ctx context.Context, target *dockerfile.Stage) (digest.Dig
 	var err error
 	if !found {
 		j.made[key] = true
-		image, err = j.cfg.Images.Extend(ctx, images.Step{Key: key, Parent: st.image.ID, Config: config})
+		image, err = j.cfg.Images.Extend(ctx, imagestore.Step{Key: key, Parent: st.image.ID, Config: config})
 	}
 	if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 		return "", err

@@ -5,7 +5,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine/build/layer"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // newFilter returns the filter for one RUN or ADD. It is nil for a builder without a firewall.
@@ -19,7 +19,7 @@ func (j *job) newFilter() *firewall.Filter {
 		Machine: firewall.MachineRule{Closed: true, Hosts: j.machineHosts},
 	}
 	if j.publicOnly {
-		step.List = egresslist.In(egresslist.Confine(nil))
+		step.List = egress.In(egress.Confine(nil))
 	}
 	return j.cfg.Firewall().Open(step)
 }

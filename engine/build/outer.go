@@ -16,7 +16,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 // Outer is the engine of a node that runs its tasks in Docker or Podman (client.Client). Their builders share images
@@ -30,13 +30,13 @@ type Outer interface {
 }
 
 // importImage copies the image with a name from the outer engine, unless the cache has it.
-func (j *job) importImage(ctx context.Context, name string) (_ images.Image, found bool, _ error) {
+func (j *job) importImage(ctx context.Context, name string) (_ imagestore.Image, found bool, _ error) {
 	theirs, err := j.cfg.Outer.ImageInspect(ctx, name)
 	if errdefs.IsNotFound(err) {
-		return images.Image{}, false, nil
+		return imagestore.Image{}, false, nil
 	}
 	if err != nil {
-		return images.Image{}, false, err
+		return imagestore.Image{}, false, err
 	}
 	key := keyOf("outer", theirs.ID)
 	if cached, found := j.cfg.Images.Cached(key); found {
@@ -45,7 +45,7 @@ func (j *job) importImage(ctx context.Context, name string) (_ images.Image, fou
 	j.out.print("Reading " + name)
 	archive, err := j.cfg.Outer.ImageSave(ctx, []string{theirs.ID})
 	if err != nil {
-		return images.Image{}, false, err
+		return imagestore.Image{}, false, err
 	}
 	defer archive.Close()
 	j.made[key] = true

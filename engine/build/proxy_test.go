@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 // Steps get the node's proxy, but no Dockerfile can put it into an image, and a change of it keeps the cache.
@@ -15,8 +15,8 @@ func TestNodesProxy(t *testing.T) {
 	const file = "Dockerfile=FROM scratch\nARG http_proxy\nENV http_proxy=$http_proxy\nRUN write a"
 	n := newNode(t)
 	build := func(proxy string) result {
-		n.cfg.PullOptions = func() (images.PullOptions, error) {
-			return images.PullOptions{Proxy: &httpproxy.Config{HTTPSProxy: proxy}}, nil
+		n.cfg.PullOptions = func() (imagestore.PullOptions, error) {
+			return imagestore.PullOptions{Proxy: &httpproxy.Config{HTTPSProxy: proxy}}, nil
 		}
 		return n.must("", file)
 	}

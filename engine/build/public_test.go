@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 )
@@ -20,8 +20,8 @@ func newFirewall() *firewall.Firewall { return firewall.New(slog.New(slog.Discar
 // The node's proxy would take a confined build to private addresses.
 func TestPublicOnlyBuild(t *testing.T) {
 	n := newNode(t)
-	n.cfg.PullOptions = func() (images.PullOptions, error) {
-		return images.PullOptions{Proxy: &httpproxy.Config{HTTPSProxy: "http://proxy.test:3128"}}, nil
+	n.cfg.PullOptions = func() (imagestore.PullOptions, error) {
+		return imagestore.PullOptions{Proxy: &httpproxy.Config{HTTPSProxy: "http://proxy.test:3128"}}, nil
 	}
 	n.cfg.Firewall = newFirewall
 	built := n.must("egress=public", "Dockerfile=FROM scratch\nRUN write a")

@@ -27,7 +27,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine/build/dockerfile"
 	"github.com/meshswarm/meshswarm/engine/build/layer"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // partRecord is the PAX record of those entries in a request's archive that are not files of the context:
@@ -79,7 +79,7 @@ func checkOptions(form url.Values) error {
 	for _, key := range slices.Sorted(maps.Keys(form)) {
 		switch value := form.Get(key); {
 		case slices.Contains(strings.Fields(honoured), key), key == "memswap" && value == "-1":
-		case key == "egress" && value == egresslist.Public:
+		case key == "egress" && value == egress.Public:
 		case slices.Contains([]string{"", "0", "false", "null", "[]", "default"}, value):
 		case key == "session", key == "remote" && value == "client-session":
 			return dockerfile.Unsupported("BuildKit's sessions", "use `meshswarm build`, or set DOCKER_BUILDKIT=0")
@@ -112,9 +112,9 @@ func parseRequest(r *http.Request) (*request, error) {
 		classic: r.Form.Get("version") != "2", quiet: httputils.BoolValue(r, "q"),
 		noCache: httputils.BoolValue(r, "nocache"), pull: httputils.BoolValue(r, "pull"),
 		name: r.Form.Get("dockerfile"), secrets: map[string][]byte{}, stack: r.Form.Get("stack"),
-		publicOnly: r.Form.Get("egress") == egresslist.Public,
+		publicOnly: r.Form.Get("egress") == egress.Public,
 	}
-	req.machineHosts = egresslist.HostAddresses(req.limits.ExtraHosts)
+	req.machineHosts = egress.HostAddresses(req.limits.ExtraHosts)
 	if req.stack != "" {
 		req.machineHosts = r.Form["approvedhosts"]
 		req.cache = cmp.Or(r.Form.Get("cache"), req.stack)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/distribution/reference"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // A build with the option "stack" is a deployer's. It differs from other builds in three ways: its tags are in the
@@ -25,7 +25,7 @@ func (r *request) checkTags() error {
 		return fmt.Errorf("a build for stack %s needs a tag", r.stack)
 	}
 	for _, tag := range r.tags {
-		if stackimage.StackOf(tag.String()) != r.stack {
+		if imagename.StackOf(tag.String()) != r.stack {
 			return fmt.Errorf("the tag %s is not in stack %s", reference.FamiliarString(tag), r.stack)
 		}
 	}
@@ -33,7 +33,7 @@ func (r *request) checkTags() error {
 }
 
 // stepKey returns the key of a step. A deployer's cache shares no steps with others: a step may have read a secret.
-func (j *job) stepKey(parent images.Image, what []any) string {
+func (j *job) stepKey(parent imagestore.Image, what []any) string {
 	if j.stack == "" {
 		return keyOf(slices.Concat(parent.Layers), what)
 	}
@@ -42,10 +42,11 @@ func (j *job) stepKey(parent images.Image, what []any) string {
 
 // stackBase returns the image that a name means in a stack's build: the stack's own, one that an admin has shared, or
 // the registry's. Any other image that the node has under that name or digest is neither used nor renamed.
-func (j *job) stackBase(ctx context.Context, name string, ref reference.Reference) (images.Image, error) {
+func (j *job) stackBase(ctx context.Context, name string, ref reference.Reference) (imagestore.Image, error) {
 	named, ok := ref.(reference.Named)
 	if !ok {
-		return images.Image{}, fmt.Errorf("a deployer's build cannot use an image by its ID, %s: use its name", name)
+		return imagestore.Image{}, fmt.Errorf("a deployer's build cannot use an image by its ID, %s: use its name",
+			name)
 	}
 	for _, local := range j.localNames(name) {
 		image, found, err := j.find(ctx, local)
@@ -56,8 +57,8 @@ func (j *job) stackBase(ctx context.Context, name string, ref reference.Referenc
 			return image, nil
 		}
 	}
-	if stackimage.IsReserved(name) {
-		return images.Image{}, fmt.Errorf("stack %s has no image %s on this node", j.stack, name)
+	if imagename.IsReserved(name) {
+		return imagestore.Image{}, fmt.Errorf("stack %s has no image %s on this node", j.stack, name)
 	}
 	key := keyOf("base", j.cache, reference.TagNameOnly(named).String())
 	if image, found := j.cfg.Images.Cached(key); found && !j.pull {
@@ -65,7 +66,7 @@ func (j *job) stackBase(ctx context.Context, name string, ref reference.Referenc
 	}
 	o, err := j.pullOptions(named)
 	if err != nil {
-		return images.Image{}, err
+		return imagestore.Image{}, err
 	}
 	j.out.print("Pulling " + reference.FamiliarString(named))
 	j.made[key] = true
@@ -80,24 +81,24 @@ func (j *job) stackBase(ctx context.Context, name string, ref reference.Referenc
 // localNames returns the names under which the node may have an image for the stack, the preferred one first.
 func (j *job) localNames(name string) (names []string) {
 	isContext := slices.Contains(slices.Collect(maps.Values(j.plan.Contexts)), name)
-	if j.pull && !isContext && !stackimage.IsReserved(name) {
+	if j.pull && !isContext && !imagename.IsReserved(name) {
 		return nil
 	}
-	if own, err := stackimage.In(j.stack, name); err == nil {
+	if own, err := imagename.In(j.stack, name); err == nil {
 		// A service may be built from postgres:15 and be named postgres:15. Its base is not its last build.
 		isResult := slices.ContainsFunc(j.tags, func(tag reference.Named) bool { return tag.String() == own })
-		if !isResult || stackimage.IsReserved(name) {
+		if !isResult || imagename.IsReserved(name) {
 			names = append(names, own)
 		}
 	}
-	if shared, err := stackimage.Shared(name); err == nil {
+	if shared, err := imagename.Shared(name); err == nil {
 		names = append(names, shared)
 	}
 	return names
 }
 
 // find returns the image that has a name in the node's engine.
-func (j *job) find(ctx context.Context, name string) (_ images.Image, found bool, _ error) {
+func (j *job) find(ctx context.Context, name string) (_ imagestore.Image, found bool, _ error) {
 	if j.cfg.Outer != nil {
 		return j.importImage(ctx, name)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/google/go-containerregistry/pkg/registry"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 const (
@@ -141,7 +141,7 @@ func TestStackPullsWithoutNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var o images.PullOptions
+	var o imagestore.PullOptions
 	o.Auth.Username, o.Auth.Password = "u", "p"
 	if err := n.cfg.Images.Push(t.Context(), ref.(reference.NamedTagged), o, nil); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine/build/dockerfile"
 	"github.com/meshswarm/meshswarm/engine/build/layer"
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 // keyVersion is a part of all keys. It changes when the same step would give other files.
@@ -57,7 +57,9 @@ func (j *job) check(step dockerfile.Step) error {
 }
 
 // step returns the image after a step that may change files: from the cache, or a new one.
-func (j *job) step(ctx context.Context, parent images.Image, s dockerfile.Step, title string) (images.Image, error) {
+func (j *job) step(
+	ctx context.Context, parent imagestore.Image, s dockerfile.Step, title string,
+) (imagestore.Image, error) {
 	in := &inputs{job: j, copies: map[*dockerfile.Copy]layer.Copy{}}
 	defer in.close()
 	what, err := in.describe(ctx, s)
@@ -73,11 +75,11 @@ func (j *job) step(ctx context.Context, parent images.Image, s dockerfile.Step, 
 	j.out.print(title)
 	j.made[key] = true
 	if s.Run != nil && parent.ID == "" { // a container needs an image
-		if parent, err = j.cfg.Images.Extend(ctx, images.Step{}); err != nil {
+		if parent, err = j.cfg.Images.Extend(ctx, imagestore.Step{}); err != nil {
 			return parent, err
 		}
 	}
-	next := images.Step{Key: key, Parent: parent.ID, Layer: func(w io.Writer) error {
+	next := imagestore.Step{Key: key, Parent: parent.ID, Layer: func(w io.Writer) error {
 		defer in.close() // before the store builds on the parent
 		if s.Run != nil {
 			return in.run(ctx, parent.ID, s.Run, w)

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/meshswarm/meshswarm/engine/gvisor/sentry"
-	glob "github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // self is this process' own program, even if its file was replaced or deleted meanwhile.
@@ -103,7 +103,7 @@ func RemoveOthers(dir string, used map[string]bool) error {
 			errs = append(errs, os.RemoveAll(path))
 			continue
 		}
-		halves, _ := glob.Glob(path, ".copy-*") // of a process that was killed
+		halves, _ := filesystem.Glob(path, ".copy-*") // of a process that was killed
 		for _, half := range halves {
 			errs = append(errs, os.Remove(half))
 		}

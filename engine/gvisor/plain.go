@@ -30,7 +30,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine/gvisor/sentry"
 	"github.com/meshswarm/meshswarm/engine/gvisor/tasknet"
-	confine "github.com/meshswarm/meshswarm/engine/landlock"
+	"github.com/meshswarm/meshswarm/engine/landlock"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 )
@@ -83,7 +83,7 @@ type plain struct {
 // child is the sentry or the gofer.
 type child struct {
 	exec.Cmd
-	rules *confine.Rules
+	rules *landlock.Rules
 }
 
 // give passes a file to the child, and returns its descriptor number there. start closes the parent's copy.
@@ -95,10 +95,10 @@ func (c *child) give(f *os.File) int {
 // confine creates the child's Landlock rules. They allow its program and that program's directory, which holds the
 // sentry's seccomp filters.
 func (c *child) confine(network bool) (err error) {
-	if c.rules, err = confine.New(network); err != nil {
+	if c.rules, err = landlock.New(network); err != nil {
 		return err
 	}
-	return errors.Join(c.rules.AllowProgram(c.Path), c.rules.AllowPaths(confine.Read, filepath.Dir(c.Path)))
+	return errors.Join(c.rules.AllowProgram(c.Path), c.rules.AllowPaths(landlock.Read, filepath.Dir(c.Path)))
 }
 
 // start starts the child with args, followed by last in JSON. The child keeps the capabilities in the mask keep.
@@ -185,7 +185,7 @@ func (p *plain) start(ctx context.Context) error {
 	p.gofer.Path, p.sentry.Path = program, filepath.Join(filepath.Dir(program), helpers, sentryName)
 	if !p.shim.Plain.Unconfined {
 		host := p.conf.Network == config.NetworkHost
-		if err := errors.Join(p.sentry.confine(host), p.gofer.confine(confine.NoNetwork)); err != nil {
+		if err := errors.Join(p.sentry.confine(host), p.gofer.confine(landlock.NoNetwork)); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine/gvisor/gofer"
 	"github.com/meshswarm/meshswarm/engine/gvisor/sentry"
-	confine "github.com/meshswarm/meshswarm/engine/landlock"
+	"github.com/meshswarm/meshswarm/engine/landlock"
 	"github.com/meshswarm/meshswarm/engine/shim"
 )
 
@@ -44,7 +44,7 @@ func (p *plain) startGofer(log *os.File) (err error) {
 	if len(served.Mounts) == 0 {
 		return nil
 	}
-	return p.gofer.start(log, confine.Owners, []string{sentry.GoferName}, served)
+	return p.gofer.start(log, landlock.Owners, []string{sentry.GoferName}, served)
 }
 
 // openRoot opens the image, and what the container writes above it.
@@ -90,9 +90,9 @@ func (p *plain) addMount(served *gofer.Config, m specs.Mount) error {
 	mount := gofer.Mount{
 		Source: p.gofer.give(source), ReadOnly: specutils.IsReadonlyMount(m.Options), Volume: gofer.IsVolume(p.spec, m),
 	}
-	access := confine.Write
+	access := landlock.Write
 	if mount.ReadOnly {
-		access = confine.Read
+		access = landlock.Read
 	}
 	info, err := source.Stat()
 	if err := errors.Join(err, p.gofer.rules.Allow(source, access)); err != nil {

@@ -1,5 +1,5 @@
-// Package imagestore stores the images of a node that has no other container engine: it pulls them from registries, reads
-// and writes archives, and unpacks their layers for the node's runtime.
+// Package imagestore stores the images of a node that has no other container engine: it pulls them from registries,
+// reads and writes archives, and unpacks their layers for the node's runtime.
 //
 // Everything is in one directory:
 //
@@ -37,8 +37,8 @@
 // configurations each time that the store is opened. A whole image is checked in the background (RunChecks), and when a
 // pull or a load brings it again, which repairs it. The start of a container checks nothing.
 //
-// Not here: which images a node should have (agent/worker/executor), copies from other nodes (agent/worker/imagecopy), containers
-// (engine).
+// Not here: which images a node should have (agent/worker/executor), copies from other nodes (agent/worker/imagecopy),
+// containers (engine).
 //
 //	store.go      the store and its index; space.go: what is kept and counted; operation.go: shared work, new files
 //	names.go      names, tags, removal in Docker's way

@@ -1,5 +1,5 @@
-// Package landlock starts processes under Landlock, which takes the place of a chroot and of a PID namespace on machines
-// that allow neither.
+// Package landlock starts processes under Landlock, which takes the place of a chroot and of a PID namespace on
+// machines that allow neither.
 //
 // A confined process opens only the files that its Rules name, and traces only its own descendants. Later versions of
 // Landlock also keep it from TCP (4), from signalling others (6), and from sockets with a path (9).

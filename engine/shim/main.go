@@ -24,7 +24,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	confine "github.com/meshswarm/meshswarm/engine/landlock"
+	"github.com/meshswarm/meshswarm/engine/landlock"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/native/supervisor"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
@@ -36,7 +36,7 @@ const Command = "shim"
 // Main runs a shim, or a process of the native runtime, if this process was started as one,
 // and does not return then.
 func Main() {
-	confine.Main()
+	landlock.Main()
 	native.Main()
 	if len(os.Args) != 3 || os.Args[1] != Command {
 		return

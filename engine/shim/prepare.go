@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	confine "github.com/meshswarm/meshswarm/engine/landlock"
+	"github.com/meshswarm/meshswarm/engine/landlock"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/native/supervisor"
 	"github.com/meshswarm/meshswarm/engine/userns"
@@ -72,13 +72,13 @@ func (p *Plain) confine(cmd *exec.Cmd) error {
 	if p.Unconfined {
 		return nil
 	}
-	rules, err := confine.New(confine.NoNetwork)
+	rules, err := landlock.New(landlock.NoNetwork)
 	if err != nil {
 		return err
 	}
-	defer rules.Wrap(cmd, confine.Owners|1<<unix.CAP_MKNOD|1<<unix.CAP_SETFCAP)
-	return errors.Join(rules.AllowProgram(cmd.Path), rules.AllowPaths(confine.Read, p.Read...),
-		rules.AllowPaths(confine.Write|confine.MakeDevices, p.Write...))
+	defer rules.Wrap(cmd, landlock.Owners|1<<unix.CAP_MKNOD|1<<unix.CAP_SETFCAP)
+	return errors.Join(rules.AllowProgram(cmd.Path), rules.AllowPaths(landlock.Read, p.Read...),
+		rules.AllowPaths(landlock.Write|landlock.MakeDevices, p.Write...))
 }
 
 // setSysctls changes the namespaces of the calling thread.

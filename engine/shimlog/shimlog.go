@@ -1,5 +1,5 @@
-// Package shimlog reads the output that a shim has stored of its container, for `docker logs`: from the end, by time, and
-// while the shim writes and rotates the files. It knows nothing of containers but their directory.
+// Package shimlog reads the output that a shim has stored of its container, for `docker logs`: from the end, by time,
+// and while the shim writes and rotates the files. It knows nothing of containers but their directory.
 package shimlog
 
 import (

@@ -20,9 +20,9 @@
 // The listings agree with BuildKit 0.25.2, and those without `newer` also with Docker 20.10. They are Docker's recorded
 // answers, so only `make test-long` has Docker build those cases again.
 //
-// The base images are those of integration/internal/images. Python, PHP, make, apt, dpkg and useradd are Debian's. The C
-// compiler tcc stands in for Go's, shell scripts for npm and Composer, and busybox for the usual commands. The packages
-// that apt installs are made by testdata/server.sh. Docker keeps its build cache, as after any build.
+// The base images are those of integration/internal/images. Python, PHP, make, apt, dpkg and useradd are Debian's. The
+// C compiler tcc stands in for Go's, shell scripts for npm and Composer, and busybox for the usual commands. The
+// packages that apt installs are made by testdata/server.sh. Docker keeps its build cache, as after any build.
 //
 // TestSoak deploys with builds on three managers with small disks. Its long form writes more than a disk holds:
 //

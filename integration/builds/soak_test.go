@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -193,7 +193,7 @@ func (s *soak) checkDisks(deploy, via int) {
 	s.t.Helper()
 	var report []string
 	for _, n := range s.Nodes {
-		var u ownapi.DiskUsage
+		var u api.DiskUsage
 		lab.Eventually(s.t, patience, "the node measures its disk", func() error {
 			out, err := lab.Command(s.Binary, nil, "-H", s.Nodes[via-1].Host, "system", "df", "--format",
 				"{{json .Bytes}}", fmt.Sprint("node", n.Number))

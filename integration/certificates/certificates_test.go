@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/site/acmetest"
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -40,13 +40,13 @@ type swarm struct {
 	*lab.Lab
 	ca      *acmetest.CA
 	webhook *lab.Receiver
-	zones   *dnstest.Cloudflare
+	zones   *zonetest.Cloudflare
 }
 
 func TestCertificates(t *testing.T) {
 	s := &swarm{Lab: lab.NewOwn(t, 4, 3, images.Site)}
 	s.DetectFailures(t)
-	s.zones = dnstest.NewCloudflare(t, "example.org")
+	s.zones = zonetest.NewCloudflare(t, "example.org")
 	s.ca, s.webhook = s.UseCA(t, acmetest.Options{Zones: s.zones.Addr}), s.Watch(t, time.Second)
 	s.point(shop, 1, 2, 3, worker)
 	s.deploy(t, shop, "node.role == worker")
@@ -159,9 +159,9 @@ func (s *swarm) seen(t *testing.T) {
 	end := s.await(t, shop, 1).NotAfter
 	s.shows(t, "web ls", "https://shop.example.org:8343 shop_app Pebble Intermediate CA",
 		end.Local().Format(time.DateOnly)+" ready")
-	api := ownapi.New(lab.Connect(t, s.Socket(2)))
+	own := api.New(lab.Connect(t, s.Socket(2)))
 	get := func(path string) []byte {
-		body, err := api.Open(t.Context(), http.MethodGet, path, nil)
+		body, err := own.Open(t.Context(), http.MethodGet, path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,7 +171,7 @@ func (s *swarm) seen(t *testing.T) {
 	}
 	metric := fmt.Sprintf("meshswarm_certificate_expiry_timestamp_seconds{host=%q} %d\n", shop, end.Unix())
 	lab.Eventually(t, time.Minute, "the metric", func() error {
-		if !bytes.Contains(get(ownapi.PathMetrics), []byte(metric)) {
+		if !bytes.Contains(get(api.PathMetrics), []byte(metric)) {
 			return fmt.Errorf("no %s", metric)
 		}
 		return nil
@@ -183,7 +183,7 @@ func (s *swarm) seen(t *testing.T) {
 			t.Errorf("%s has a key", where)
 		}
 	}
-	for _, path := range []string{"/swarm", "/info", "/services", ownapi.PathSites, ownapi.PathStats} {
+	for _, path := range []string{"/swarm", "/info", "/services", api.PathSites, api.PathStats} {
 		noKey(path, get(path))
 	}
 	for i := 1; i <= s.Nodes; i++ {

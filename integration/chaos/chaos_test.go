@@ -12,7 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -145,7 +145,7 @@ func (s *shop) recover(after time.Time) (c calm) {
 		if c.Swarm, err = s.look(1); err != nil {
 			return err
 		}
-		if c.set, err = ownapi.New(s.Nodes[0].API).VolumeSet(s.t.Context(), "shop_data"); err != nil {
+		if c.set, err = api.New(s.Nodes[0].API).VolumeSet(s.t.Context(), "shop_data"); err != nil {
 			return err
 		}
 		for _, f := range c.set.Forks { // as status advises

@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -211,9 +211,9 @@ func (m *model) deploy(kind string, life time.Duration) {
 func (m *model) checkAtRest() []*state.Deploy {
 	m.commands.Wait()
 	var history []*state.Deploy
-	api := ownapi.New(lab.Connect(m.t, m.Socket(1)))
+	own := api.New(lab.Connect(m.t, m.Socket(1)))
 	lab.Eventually(m.t, 2*time.Minute, "the end of all deploys", func() error {
-		entries, err := api.Deploys(m.t.Context(), "model")
+		entries, err := own.Deploys(m.t.Context(), "model")
 		history = nil
 		for i := range entries {
 			history = append(history, &entries[i])

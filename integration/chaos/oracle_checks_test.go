@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -74,7 +74,7 @@ func (o *oracle) sightOf(task string) sight {
 
 // history returns the stack's deploys, by rising numbers.
 func (o *oracle) history() []state.Deploy {
-	deploys, err := ownapi.New(o.node).Deploys(o.t.Context(), "shop")
+	deploys, err := api.New(o.node).Deploys(o.t.Context(), "shop")
 	check(o.t, err)
 	slices.SortFunc(deploys, func(a, b state.Deploy) int { return a.Number - b.Number })
 	return deploys

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -123,7 +123,7 @@ func (s *shop) order(through int, numbers *atomic.Int64) {
 func (s *shop) look(i int) (health.Swarm, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Second)
 	defer cancel()
-	return health.Read(ctx, s.Nodes[i-1].API, ownapi.New(s.Nodes[i-1].API), nil)
+	return health.Read(ctx, s.Nodes[i-1].API, api.New(s.Nodes[i-1].API), nil)
 }
 
 // watchStatus asks the managers in turn. That none answers is an alarm, too: status then fails, and says why.

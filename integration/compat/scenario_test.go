@@ -14,7 +14,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/compattest"
@@ -129,7 +129,7 @@ func (s *swarm) await(t *testing.T, command string) {
 
 // addAudit gives each step the entries that are dated between its start and the next step's.
 func (s *swarm) addAudit(t *testing.T, steps []step) {
-	entries, err := ownapi.New(lab.Connect(t, s.Socket(1))).Audit(t.Context(), "self", "")
+	entries, err := api.New(lab.Connect(t, s.Socket(1))).Audit(t.Context(), "self", "")
 	if err != nil || len(entries) == 0 {
 		t.Fatalf("the audit log has %d entries: %v", len(entries), err)
 	}

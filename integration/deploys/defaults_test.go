@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
@@ -117,7 +117,7 @@ func settingsOf(t *testing.T, l *lab.Lab, stack string) string {
 	names := strings.Fields(l.On(t, 1, "stack", "services", "--format", "{{.Name}}", stack))
 	format := "{{.Spec.Name}} {{json .Spec.Labels}} {{json .Spec.TaskTemplate.ContainerSpec.Labels}} " +
 		"{{json .Spec.UpdateConfig}}"
-	history, err := ownapi.New(lab.Connect(t, l.Socket(1))).Deploys(t.Context(), stack)
+	history, err := api.New(lab.Connect(t, l.Socket(1))).Deploys(t.Context(), stack)
 	if err != nil {
 		t.Fatal(err)
 	}

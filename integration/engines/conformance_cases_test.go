@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 )
 
 // owners is a command that prints the owner, group and mode of files.
@@ -168,7 +167,7 @@ var conformanceCases = []conformanceCase{
 			  interval: 1h
 			  start_period: 1h
 			  start_interval: 1s`,
-		lacking: enginegap.MissingStartInterval.Entry(), refusedAt: "start_interval",
+		lacking: state.MissingStartInterval.Entry(), refusedAt: "start_interval",
 		check: prints("sleep 3; wc -l </tmp/checks", "4"),
 	}, {
 		name: "health/one check for each interval",
@@ -314,7 +313,7 @@ func checkProjectFiles(t *testing.T, p *project) {
 func checkAddedDirectory(t *testing.T, p *project) {
 	p.yml = strings.TrimSpace(p.yml) + "\n      - {type: bind, source: ./data/uploads, target: /u, x-mount: volume}\n"
 	p.writeFile(t, "compose.yaml", p.yml)
-	if slices.Contains(p.reported, enginegap.MissingSubpath.Entry()) {
+	if slices.Contains(p.reported, state.MissingSubpath.Entry()) {
 		_, remedy, _ := strings.Cut(p.checkRefused(t, "./data/uploads"), "`meshswarm ")
 		remedy, _, _ = strings.Cut(remedy, "`")
 		p.lab.On(t, 1, strings.Fields(remedy)...)

@@ -14,7 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"gvisor.dev/gvisor/pkg/erofs"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 )
 
 // tarOf returns an archive with files. The one called link is a hard link to the file that its content names.
@@ -59,7 +59,7 @@ func TestRootFSInGVisor(t *testing.T) {
 	archive := tarOf(t, []string{"config", "layer", "manifest.json"}, map[string]string{
 		"config": string(config), "layer": string(layer), "manifest.json": `[{"Config":"config","Layers":["layer"]}]`,
 	})
-	store, err := images.Open(t.TempDir(), slog.New(slog.DiscardHandler))
+	store, err := imagestore.Open(t.TempDir(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

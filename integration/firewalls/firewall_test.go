@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -271,8 +271,8 @@ func awaitPath(s *lab.Machines, a, b int, want string) {
 				if err != nil {
 					return err
 				}
-				got, err := ownapi.New(s.Nodes[from-1].API).Peers(s.T.Context(),
-					ownapi.ProbeOptions{Node: info.Swarm.NodeID})
+				got, err := api.New(s.Nodes[from-1].API).Peers(s.T.Context(),
+					api.ProbeOptions{Node: info.Swarm.NodeID})
 				if len(got) != 1 || got[0].Err != "" || cmp.Or(got[0].Relay, "direct") != want {
 					return fmt.Errorf("%+v %v", got, err)
 				}

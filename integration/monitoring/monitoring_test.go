@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -49,8 +49,8 @@ func TestMonitoring(t *testing.T) {
 	}
 	serving := 0
 	for node := 1; node <= 2; node++ {
-		var stats ownapi.Stats
-		own := ownapi.New(lab.Connect(t, l.Socket(node)))
+		var stats api.Stats
+		own := api.New(lab.Connect(t, l.Socket(node)))
 		lab.Eventually(t, 2*time.Minute, fmt.Sprintf("node %d has the traffic and its past", node), func() (err error) {
 			stats, err = own.Stats(t.Context())
 			cache, cacheErr := own.ServiceStats(t.Context(), "cache")
@@ -58,7 +58,7 @@ func TestMonitoring(t *testing.T) {
 			if err := errors.Join(err, cacheErr, firstErr); err != nil {
 				return err
 			}
-			talks := func(p ownapi.Traffic) bool { return p.From == app && p.To == cache.Now.ID && p.RTT > 0 }
+			talks := func(p api.Traffic) bool { return p.From == app && p.To == cache.Now.ID && p.RTT > 0 }
 			if !slices.ContainsFunc(stats.Traffic, talks) || len(cache.Tasks) != 1 || len(first.History.CPU) == 0 ||
 				slices.Max(append(cache.History.Memory, 0)) == 0 || first.Now.Ways[cache.Tasks[0].NodeID] != "direct" {
 				return fmt.Errorf("%+v\n%+v\n%+v", stats, cache, first)

@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 const (
@@ -126,7 +126,7 @@ func newEgressLab(t *testing.T, engine string) *egressLab {
 	args := []string{
 		"service", "create", lab.Unwatched, "--name", "app", "--network", "dual",
 		"--constraint", "node.hostname==node2",
-		"--label", egresslist.Label + "=" + firstList, "--host", "fixed.example.com:203.0.113.5", "--env", "TIMEOUT=1m",
+		"--label", egress.Label + "=" + firstList, "--host", "fixed.example.com:203.0.113.5", "--env", "TIMEOUT=1m",
 		"--label", `meshswarm.pre_start=sh -c "/probe tcp 203.0.113.66:80; /probe tcp 203.0.113.200:81"`,
 		"--stop-grace-period", "0s", "--mount", "type=tmpfs,dst=/tmp", "--env", "PATH=/usr/bin",
 	}
@@ -217,7 +217,7 @@ func (e *egressLab) checkOtherTasks() {
 	}
 	e.expect("refused\nopen", "run", "app", "sh", "-c", "/probe tcp 203.0.113.66:80; /probe tcp api.example.com:80")
 	e.On(1, "service", "create", "--name", "job", "--mode", "replicated-job", "--constraint", "node.hostname==node2",
-		"--dns", lab.MachineAddr(254), "--label", egresslist.Label+"=www.example.net", "--env", "TIMEOUT=1m",
+		"--dns", lab.MachineAddr(254), "--label", egress.Label+"=www.example.net", "--env", "TIMEOUT=1m",
 		images.Probe, "/probe", "get", "http://www.example.net/")
 	e.awaitOutput("hello", "service", "logs", "job")
 }
@@ -252,7 +252,7 @@ func (e *egressLab) checkUpgradeAndChange() {
 }
 
 func (e *egressLab) setList(list string) {
-	e.On(1, "service", "update", "--detach", "--label-add", egresslist.Label+"="+list, "app")
+	e.On(1, "service", "update", "--detach", "--label-add", egress.Label+"="+list, "app")
 }
 
 func (e *egressLab) checkPublic() {
@@ -268,7 +268,7 @@ func (e *egressLab) checkPublic() {
 		"/probe tcp "+lab.MachineAddr(254)+":81", "refused",
 	)
 	e.On(1, "service", "create", lab.Unwatched, "--name", "visitor", "--constraint", "node.hostname==node2",
-		"--label", egresslist.Label+"=public", "--env", "TIMEOUT=1m", images.Probe)
+		"--label", egress.Label+"=public", "--env", "TIMEOUT=1m", images.Probe)
 	e.awaitOutput("the-shop", "exec", "visitor", "/probe", "get", "http://shop.example.org/")
 	e.expect("refused", "exec", "visitor", "/probe", "tcp", "shop.example.org:81")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // addrIn returns a task's address in a network, from `docker inspect` of the task.
@@ -55,7 +55,7 @@ func TestNetwork(t *testing.T) {
 			"--publish", "9001:8080", images.Probe},
 		"c": {"--network", "blue", "--constraint", "node.hostname==node2", images.Probe},
 		"d": {"--network", "closed", "--constraint", "node.hostname==node1", images.Probe},
-		"listed": {"--network", "blue", "--constraint", "node.hostname==node1", "--label", egresslist.Label + "=public",
+		"listed": {"--network", "blue", "--constraint", "node.hostname==node1", "--label", egress.Label + "=public",
 			images.Probe},
 		// Two stacks have services with the same name, on a network that they share.
 		"one_store": {"--label", "com.docker.stack.namespace=one", "--network", "name=red,alias=store",
@@ -228,7 +228,7 @@ func TestNetwork(t *testing.T) {
 			t.Errorf("to the machine, without an extra host: %s", got)
 		}
 		lab.Eventually(t, time.Minute, "the refusal with its remedy", func() error {
-			if out := l.On(t, 1, "service", "explain", "c"); !strings.Contains(out, egresslist.MachineHost) {
+			if out := l.On(t, 1, "service", "explain", "c"); !strings.Contains(out, egress.MachineHost) {
 				return errors.New(out)
 			}
 			return nil
@@ -240,7 +240,7 @@ func TestNetwork(t *testing.T) {
 		if got := l.Probe(t, listed, "tcp", canary.Addr().String()); got != "refused" {
 			t.Errorf("to the machine, with the egress list public: %s", got)
 		}
-		label := egresslist.Label + "=" + canary.Addr().String()
+		label := egress.Label + "=" + canary.Addr().String()
 		l.On(t, 1, "service", "update", "--detach", "--label-add", label, "listed")
 		lab.Eventually(t, time.Minute, "the new list", func() error {
 			if got := l.Probe(t, listed, "tcp", canary.Addr().String()); got != "open" {

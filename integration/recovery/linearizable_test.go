@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -255,9 +255,9 @@ func (h *allocations) check(t *testing.T) {
 func sameState(s *lab.Machines, managers int) {
 	s.T.Helper()
 	lab.Eventually(s.T, time.Minute, "the same state on all managers", func() error {
-		var first ownapi.StateDigest
+		var first api.StateDigest
 		for i, n := range s.Nodes[:managers] {
-			d, err := ownapi.New(n.API).State(s.T.Context())
+			d, err := api.New(n.API).State(s.T.Context())
 			if err != nil {
 				return err
 			}

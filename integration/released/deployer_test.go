@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 )
@@ -32,13 +32,13 @@ const (
 type deployer struct {
 	*node
 	external releaseddatatest.External
-	zone     *dnstest.Cloudflare
+	zone     *zonetest.Cloudflare
 }
 
 // newDeployer starts the bucket and the DNS provider with their recorded contents, but no node.
 func newDeployer(t *testing.T, f *releaseddatatest.DataDir) *deployer {
 	t.Helper()
-	d := &deployer{external: f.External(t), zone: dnstest.NewCloudflare(t, "example.org")}
+	d := &deployer{external: f.External(t), zone: zonetest.NewCloudflare(t, "example.org")}
 	serve(t, releaseddatatest.BucketAddr, d.external)
 
 	var recorded struct {

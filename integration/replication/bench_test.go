@@ -17,7 +17,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -117,7 +117,7 @@ func (s *swarm) measureMinutes(b *testing.B) {
 	s.label("every=24h")
 	after := s.rateUntil(time.Now().Add(time.Minute))
 	b.Logf("without copies: %.0f transactions/s before, %.0f after", before, after)
-	list, err := ownapi.New(s.Nodes[0].API).Snapshots(b.Context(), s.data)
+	list, err := api.New(s.Nodes[0].API).Snapshots(b.Context(), s.data)
 	s.must("", err)
 	dir := b.TempDir()
 	older, newer := filepath.Join(dir, "older"), filepath.Join(dir, "newer")

@@ -1,5 +1,5 @@
-// Package replication tests that real databases survive faults while their volumes are copied, moved and failed over, and
-// measures what that costs. The service under test is the command in ledger.
+// Package replication tests that real databases survive faults while their volumes are copied, moved and failed over,
+// and measures what that costs. The service under test is the command in ledger.
 //
 // TestFaults kills, disconnects and stops nodes during replication, moves and failovers. It checks that PostgreSQL,
 // SQLite and a memory-mapped file recover from every snapshot. TestOperations runs an operator's commands in random

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -213,9 +213,9 @@ func (f *faults) endWait(i int, epoch uint64) {
 
 // checkSnapshots recovers each new snapshot, and returns the counters of those that failovers have used.
 func (f *faults) checkSnapshots() (restored []uint64) {
-	var list ownapi.SnapshotList
+	var list api.SnapshotList
 	lab.Eventually(f.t, patience, "all nodes list their snapshots", func() (err error) {
-		list, err = ownapi.New(f.Nodes[0].API).Snapshots(f.t.Context(), f.data)
+		list, err = api.New(f.Nodes[0].API).Snapshots(f.t.Context(), f.data)
 		if err == nil && len(list.Warnings) > 0 {
 			err = fmt.Errorf("%q", list.Warnings)
 		}
@@ -239,7 +239,7 @@ func (f *faults) checkSnapshots() (restored []uint64) {
 }
 
 // checkAge fails the test if a snapshot lacks a commit of the second before the time that it states.
-func (f *faults) checkAge(h history, snap ownapi.Snapshot) {
+func (f *faults) checkAge(h history, snap api.Snapshot) {
 	for _, c := range h {
 		if ago := snap.Time.Sub(c.answered); c.Node == snap.Node && ago > 0 && ago < time.Second &&
 			c.Counter > f.counters[snap.ID] {

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -135,7 +135,7 @@ func TestLedger(t *testing.T) {
 type operator struct {
 	*lab.Lab
 	t       *testing.T
-	own     ownapi.Client
+	own     api.Client
 	random  *rand.Rand
 	ledger  ledger
 	db      database
@@ -164,7 +164,7 @@ func TestOperations(t *testing.T) {
 func newOperator(t *testing.T, engine string, db database) *operator {
 	o := &operator{Lab: lab.NewOn(t, "", nodes, 1), t: t, random: rand.New(rand.NewPCG(*seed, 46)), db: db,
 		image: db.image, kept: map[string][2]int{}}
-	o.own = ownapi.New(lab.Connect(t, o.Socket(1)))
+	o.own = api.New(lab.Connect(t, o.Socket(1)))
 	o.DetectFailures(t)
 	o.LoadArchive(t, engine, db.image)
 	o.On(t, 1, "image", "tag", db.image, db.image+"-next")

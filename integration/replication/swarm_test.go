@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -128,7 +128,7 @@ func (s *swarm) label(labels ...string) {
 func (s *swarm) set(i int) (state.VolumeSet, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
 	defer cancel()
-	return ownapi.New(s.Nodes[i-1].API).VolumeSet(ctx, s.data)
+	return api.New(s.Nodes[i-1].API).VolumeSet(ctx, s.data)
 }
 
 // awaitCheck waits until the service answers through node i, and fails the test if it finds damage.
@@ -187,13 +187,13 @@ func unpack(dir string, write func(io.Writer) error) error {
 
 // unpackSnapshot writes a snapshot's volumes to data and files in dir. It reads the last of its nodes, so a keeper's
 // copy if there is one.
-func (s *swarm) unpackSnapshot(dir string, snap ownapi.Snapshot) (err error) {
+func (s *swarm) unpackSnapshot(dir string, snap api.Snapshot) (err error) {
 	for to, volume := range map[string]string{"data": s.data, "files": s.files} {
 		err = errors.Join(err, unpack(filepath.Join(dir, to), func(w io.Writer) error {
 			tar := snapshot.NewTarWriter(w, dir)
 			defer tar.Close()
 			node := snap.Nodes[len(snap.Nodes)-1]
-			return ownapi.New(s.Nodes[0].API).ReadSnapshot(s.t.Context(), volume, snap.ID, node, volume, tar)
+			return api.New(s.Nodes[0].API).ReadSnapshot(s.t.Context(), volume, snap.ID, node, volume, tar)
 		}))
 	}
 	return err

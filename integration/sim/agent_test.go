@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"
@@ -41,7 +41,7 @@ type agent struct {
 
 	mu        sync.Mutex
 	client    *dispatch.Client
-	worker    *task.Worker
+	worker    *worker.Worker
 	connected string // the manager of its session
 	last      state.Assignments
 	received  int // how many assignments it has received
@@ -88,17 +88,17 @@ func (a *agent) start() error {
 	drain := func(ctx context.Context, t state.AssignedTask) error {
 		return client.WaitForIndex(ctx, t.Task.Modified)
 	}
-	worker, err := task.NewWorker(task.Config{Executor: a.engine, Report: client.Report, Drain: drain})
+	w, err := worker.New(worker.Config{Executor: a.engine, Report: client.Report, Drain: drain})
 	if err != nil {
 		return err
 	}
 	a.mu.Lock()
-	a.client, a.worker = client, worker
+	a.client, a.worker = client, w
 	a.mu.Unlock()
 	ctx, cancel := context.WithCancel(context.Background())
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return client.Run(ctx) })
-	g.Go(func() error { return worker.Run(ctx) })
+	g.Go(func() error { return w.Run(ctx) })
 	a.stop = func() error {
 		a.stop = nil
 		cancel()

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -25,7 +25,7 @@ const (
 	exitTime    = 200 * time.Millisecond // for a task that fails soon after its start
 )
 
-// engine is a machine's container runtime: a task.Executor whose containers are map entries. It outlives the agent.
+// engine is a machine's container runtime: a worker.Executor whose containers are map entries. It outlives the agent.
 type engine struct {
 	world *world
 
@@ -72,17 +72,17 @@ func (e *engine) box(id string) *box {
 	return e.boxes[id]
 }
 
-// Describe implements task.Executor.
+// Describe implements worker.Executor.
 func (e *engine) Describe(context.Context) (swarm.NodeDescription, error) {
 	return swarm.NodeDescription{}, nil
 }
 
-// Controller implements task.Executor.
-func (e *engine) Controller(t state.AssignedTask) (task.Controller, error) {
+// Controller implements worker.Executor.
+func (e *engine) Controller(t state.AssignedTask) (worker.Controller, error) {
 	return &controller{e: e, t: t}, nil
 }
 
-// Leftovers implements task.Executor.
+// Leftovers implements worker.Executor.
 func (e *engine) Leftovers(context.Context) ([]string, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -93,7 +93,7 @@ func (e *engine) Leftovers(context.Context) ([]string, error) {
 	return ids, nil
 }
 
-// Remove implements task.Executor.
+// Remove implements worker.Executor.
 func (e *engine) Remove(_ context.Context, id string) error {
 	e.mu.Lock()
 	b := e.boxes[id]
@@ -106,7 +106,7 @@ func (e *engine) Remove(_ context.Context, id string) error {
 	return nil
 }
 
-// Logs implements task.Executor.
+// Logs implements worker.Executor.
 func (e *engine) Logs(_ context.Context, id string, _ container.LogsOptions) (io.ReadCloser, bool, error) {
 	return nil, false, fmt.Errorf("task %s: %w", id, fs.ErrNotExist)
 }
@@ -119,7 +119,7 @@ type controller struct {
 
 func (c *controller) id() string { return c.t.Task.ID }
 
-// Prepare implements task.Controller.
+// Prepare implements worker.Controller.
 func (c *controller) Prepare(ctx context.Context) error {
 	if c.e.box(c.id()) != nil {
 		return nil
@@ -136,7 +136,7 @@ func (c *controller) Prepare(ctx context.Context) error {
 	return nil
 }
 
-// Start implements task.Controller.
+// Start implements worker.Controller.
 func (c *controller) Start(ctx context.Context) error {
 	b := c.e.box(c.id())
 	if b == nil {
@@ -161,7 +161,7 @@ func (c *controller) Start(ctx context.Context) error {
 	return nil
 }
 
-// Wait implements task.Controller.
+// Wait implements worker.Controller.
 func (c *controller) Wait(ctx context.Context) error {
 	b := c.e.box(c.id())
 	if b == nil {
@@ -182,7 +182,7 @@ func (c *controller) Wait(ctx context.Context) error {
 	}
 }
 
-// Shutdown implements task.Controller.
+// Shutdown implements worker.Controller.
 func (c *controller) Shutdown(ctx context.Context) error {
 	b := c.e.box(c.id())
 	if b == nil {
@@ -196,10 +196,10 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// Remove implements task.Controller.
+// Remove implements worker.Controller.
 func (c *controller) Remove(ctx context.Context) error { return c.e.Remove(ctx, c.id()) }
 
-// Status implements task.Controller.
+// Status implements worker.Controller.
 func (c *controller) Status(context.Context) (*swarm.ContainerStatus, error) {
 	b := c.e.box(c.id())
 	if b == nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	api "github.com/meshswarm/meshswarm/agent/apiserver"
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/apiserver"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/discovery"
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
@@ -27,7 +27,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
 	"github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/agent/volume/lease"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -50,13 +50,13 @@ type agent struct {
 	facts         *facts.Facts
 	volumes       *volume.Node
 	ledger        *volume.Ledger
-	worker        *task.Worker
+	worker        *worker.Worker
 	session       *dispatch.Client
 	connected     atomic.Bool
 
-	api        *api.Server
+	api        *apiserver.Server
 	supervisor *manager.Supervisor
-	verifier   *backups.Verifier
+	verifier   *keeper.Verifier
 	collector  atomic.Pointer[stats.Collector]
 }
 
@@ -74,7 +74,7 @@ func newAgent(ctx context.Context, n *Node, uptime func() lease.Time) (_ *agent,
 	}
 	a.supervisor = a.newSupervisor(ctx)
 	noImages := func(state.View) []state.BackupGap { return nil }
-	a.verifier = &backups.Verifier{Start: startTrial, ImageGaps: noImages, Logger: a.log}
+	a.verifier = &keeper.Verifier{Start: startTrial, ImageGaps: noImages, Logger: a.log}
 	for _, step := range []func() error{a.buildNetwork, a.buildSession, a.buildWorker, a.buildAPI} {
 		if err := step(); err != nil {
 			return nil, err
@@ -174,7 +174,7 @@ func (a *agent) buildSession() (err error) {
 
 func (a *agent) buildWorker() (err error) {
 	a.volumes = a.newVolumes()
-	a.worker, err = task.NewWorker(task.Config{
+	a.worker, err = worker.New(worker.Config{
 		Executor: a.node.engine,
 		Dir:      a.settings.Path(datadir.Tasks),
 		Sealer:   a.seal,

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	api "github.com/meshswarm/meshswarm/agent/apiserver"
+	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/node/stats"
@@ -27,18 +27,18 @@ func (a *agent) buildAPI() error {
 	if err != nil {
 		return err
 	}
-	member := api.Member{
+	member := apiserver.Member{
 		Forward:   a,
 		Stats:     a.stats,
 		Snapshots: a.volumes.Source,
 		Verifier:  a.verifier,
 		Volumes:   socketVolumes{a},
 	}
-	a.api, err = api.New(api.Config{
+	a.api, err = apiserver.New(apiserver.Config{
 		Listener: ln,
 		Node:     a,
 		Engine:   noEngine,
-		Member:   func() (api.Member, bool) { return member, true },
+		Member:   func() (apiserver.Member, bool) { return member, true },
 		NewToken: manager.NewToken,
 		NewSpec:  manager.DefaultSpec,
 		DataDir:  a.node.dir,
@@ -72,14 +72,14 @@ func (a *agent) serveTaskProxy(ctx context.Context) error {
 	return meshport.Serve(ctx, meshport.TaskProxy, meshport.Listener(a.sockets, meshport.TaskProxy), sampler, nil)
 }
 
-func (a *agent) stats() api.StatsSource {
+func (a *agent) stats() apiserver.StatsSource {
 	if c := a.collector.Load(); c != nil {
 		return c
 	}
 	return nil
 }
 
-// RoundTrip implements api.Member.Forward.
+// RoundTrip implements apiserver.Member.Forward.
 func (a *agent) RoundTrip(r *http.Request) (*http.Response, error) { return a.client.Do(r.URL.Host, r) }
 
 // Status and the following methods implement control.LocalNode.

@@ -10,7 +10,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // This file connects the record of the node's volumes, as agent/node_volumes.go does.
@@ -77,7 +76,7 @@ func (a *agent) removeOrGiveUp(ctx context.Context, name string) error {
 // pruneVolumes is the node's part of `meshswarm volume prune`. It ignores filters by label.
 func (a *agent) pruneVolumes(ctx context.Context, all bool, keep []string) (removed []state.EngineVolume, _ error) {
 	for _, v := range a.node.engine.listVolumes() {
-		isProtected := slices.Contains(keep, v.Name) || v.Labels[stackvolume.LabelForkOf] != ""
+		isProtected := slices.Contains(keep, v.Name) || v.Labels[state.LabelForkOf] != ""
 		if !all || isProtected || len(v.UsedBy) > 0 {
 			continue
 		}

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -60,7 +60,7 @@ func (s *Swarm) KeepBackups() {
 	key, err := backupKey()
 	s.Must(err)
 
-	setting := ownapi.BackupSetting{Store: string(s.StoreFile()), Key: key}
+	setting := api.BackupSetting{Store: string(s.StoreFile()), Key: key}
 	outcome, err := s.Leader().API().KeepBackups(s.Context(), setting)
 	s.Must(err)
 	if outcome.Err != "" {
@@ -69,7 +69,7 @@ func (s *Swarm) KeepBackups() {
 }
 
 // Rehearse is `meshswarm backup --verify` on a manager.
-func (n *Node) Rehearse() ownapi.Rehearsal {
+func (n *Node) Rehearse() api.Rehearsal {
 	s := n.swarm
 	s.Helper()
 	report, err := n.API().VerifyBackups(s.Context(), func(string) {})
@@ -101,12 +101,12 @@ func (s *Swarm) StoredObjects() map[string][sha256.Size]byte {
 }
 
 // newKeeper constructs what makes the swarm's backups while this node leads.
-func (a *agent) newKeeper(cluster backups.Cluster) *backups.Keeper {
-	writer := backups.Writer{NodeID: a.node.ID, Version: a.settings.Version, Logger: a.log}
-	return &backups.Keeper{Cluster: cluster, Write: writer.Write, Images: publishedImages{}, Logger: a.log}
+func (a *agent) newKeeper(cluster keeper.Cluster) *keeper.Keeper {
+	writer := keeper.Writer{NodeID: a.node.ID, Version: a.settings.Version, Logger: a.log}
+	return &keeper.Keeper{Cluster: cluster, Write: writer.Write, Images: publishedImages{}, Logger: a.log}
 }
 
-// publishedImages implements backups.Images for a swarm whose images are all in registries.
+// publishedImages implements keeper.Images for a swarm whose images are all in registries.
 type publishedImages struct{}
 
 func (publishedImages) ToBackUp(context.Context, state.View) map[string]string { return nil }
@@ -115,10 +115,10 @@ func (publishedImages) Open(context.Context, string, string) (*snapshot.ImageRea
 	return nil, errNeedsLab
 }
 
-// startTrial implements backups.Verifier.Start, for databases that start on any files.
-func startTrial(_ context.Context, _ string, _ rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome {
+// startTrial implements keeper.Verifier.Start, for databases that start on any files.
+func startTrial(_ context.Context, _ string, _ verify.Database, fill verify.Fill) verify.Outcome {
 	if err := fill(&incoming{}); err != nil {
-		return rehearsal.Outcome{Failure: err.Error()}
+		return verify.Outcome{Failure: err.Error()}
 	}
-	return rehearsal.Outcome{}
+	return verify.Outcome{}
 }

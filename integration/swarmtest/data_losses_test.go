@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -94,7 +94,7 @@ func (s *dataStory) deleteVolume() {
 	s.awaitError(deleted.app.name())
 	if isRestored {
 		// The swarm refuses if only the holder could take the set, and its other volumes there would be replaced.
-		_, err := s.Leader().API().FailOver(s.Context(), ownapi.ExactRef(set), ownapi.Failover{})
+		_, err := s.Leader().API().FailOver(s.Context(), api.ExactRef(set), api.Failover{})
 		s.Notef("the user restores %s: error %v", deleted.source, err)
 		if err == nil || len(set.Volumes) == 1 {
 			s.Must(err)
@@ -152,7 +152,7 @@ func (s *dataStory) restoreAll() {
 		case s.removed != nil && set.Users[0].Slot == 0:
 			s.Notef("the user gives up %s", set.Ref())
 			const force = true
-			s.Must(s.Leader().API().RemoveVolume(s.Context(), ownapi.ExactRef(set), "", force))
+			s.Must(s.Leader().API().RemoveVolume(s.Context(), api.ExactRef(set), "", force))
 		default:
 			s.Must(err)
 		}
@@ -163,7 +163,7 @@ func (s *dataStory) restoreAll() {
 func (s *dataStory) restoreOnAnyNode(set *state.VolumeSet) bool {
 	nodes := s.alive()
 	for _, i := range s.rand.Perm(len(nodes)) {
-		_, err := s.Leader().API().FailOver(s.Context(), ownapi.ExactRef(set), ownapi.Failover{Node: nodes[i].Name})
+		_, err := s.Leader().API().FailOver(s.Context(), api.ExactRef(set), api.Failover{Node: nodes[i].Name})
 		s.Notef("the user restores %s on %s: error %v", set.Ref(), nodes[i], err)
 		if err == nil {
 			s.Must(s.awaitChange(set.ID))
@@ -271,7 +271,7 @@ func (s *dataStory) useReplaced(old *Swarm) {
 
 	for _, set := range old.View().VolumeSets() {
 		if len(set.Volumes) > 0 {
-			_, err := old.Leader().API().TakeSnapshot(old.Context(), ownapi.ExactRef(set))
+			_, err := old.Leader().API().TakeSnapshot(old.Context(), api.ExactRef(set))
 			old.Notef("the user asks for a snapshot of %s: error %v", set.Name(), err)
 		}
 	}

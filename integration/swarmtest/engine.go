@@ -10,8 +10,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -28,12 +28,12 @@ type Container struct {
 // Running reports whether the container is still running.
 func (c Container) Running() bool { return c.Node.engine.containers.Running(c.Task.Task.ID) }
 
-// engine adds faults, volumes and reboots to a tasktest.Engine, and has every image. A container runs until it is
+// engine adds faults, volumes and reboots to a workertest.Engine, and has every image. A container runs until it is
 // stopped, unless its arguments are "exit CODE", or "sleep DURATION" for one that then succeeds.
 type engine struct {
-	task.Executor
+	worker.Executor
 	node       *Node
-	containers *tasktest.Engine
+	containers *workertest.Engine
 
 	mu      sync.Mutex
 	started []*Container
@@ -41,7 +41,7 @@ type engine struct {
 }
 
 func newEngine(n *Node) *engine {
-	containers := tasktest.NewEngine()
+	containers := workertest.NewEngine()
 	return &engine{Executor: containers.Executor(), node: n, containers: containers, created: map[string]Container{}}
 }
 
@@ -49,7 +49,7 @@ func newEngine(n *Node) *engine {
 func (e *engine) call(ctx context.Context) error {
 	err := e.node.Engine.pass(ctx)
 	if errors.Is(err, errCut) {
-		return task.Temporary(errors.New("cannot connect to the engine"))
+		return worker.Temporary(errors.New("cannot connect to the engine"))
 	}
 	return err
 }
@@ -79,7 +79,7 @@ func (e *engine) running() map[string]Container {
 	return running
 }
 
-// Remove implements task.Executor. An unnamed volume without files ends with its last container.
+// Remove implements worker.Executor. An unnamed volume without files ends with its last container.
 func (e *engine) Remove(ctx context.Context, taskID string) error {
 	if err := e.Executor.Remove(ctx, taskID); err != nil {
 		return err
@@ -109,7 +109,7 @@ func (e *engine) powerOff() {
 	}
 }
 
-// Describe implements task.Executor.
+// Describe implements worker.Executor.
 func (e *engine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	if err := e.call(ctx); err != nil {
 		return swarm.NodeDescription{}, err
@@ -119,14 +119,14 @@ func (e *engine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	return d, err
 }
 
-// Controller implements task.Executor.
-func (e *engine) Controller(t state.AssignedTask) (task.Controller, error) {
+// Controller implements worker.Executor.
+func (e *engine) Controller(t state.AssignedTask) (worker.Controller, error) {
 	spec := t.Spec.ContainerSpec
 	if spec == nil {
 		return nil, errNeedsLab
 	}
 	simple := t
-	simple.Spec.ContainerSpec = &swarm.ContainerSpec{Image: tasktest.Image, Args: spec.Args}
+	simple.Spec.ContainerSpec = &swarm.ContainerSpec{Image: workertest.Image, Args: spec.Args}
 	if len(spec.Args) == 0 {
 		simple.Spec.ContainerSpec.Args = []string{"serve"}
 	}
@@ -134,9 +134,9 @@ func (e *engine) Controller(t state.AssignedTask) (task.Controller, error) {
 	return &controller{Controller: inner, engine: e, task: t}, err
 }
 
-// controller implements task.Controller.
+// controller implements worker.Controller.
 type controller struct {
-	task.Controller
+	worker.Controller
 	engine *engine
 	task   state.AssignedTask
 }
@@ -176,7 +176,7 @@ func (c *controller) Start(ctx context.Context) error {
 	startedAgain := !wasRunning && e.containers.Running(c.task.Task.ID)
 	if last != nil && !startedAgain {
 		if last.rebooted {
-			return task.ErrRebooted
+			return worker.ErrRebooted
 		}
 		return err
 	}
@@ -221,7 +221,7 @@ func (c *controller) Wait(ctx context.Context) error {
 	c.engine.mu.Lock()
 	defer c.engine.mu.Unlock()
 	if last := c.lastLocked(); last != nil && last.rebooted {
-		return task.ErrRebooted
+		return worker.ErrRebooted
 	}
 	return result
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -68,7 +68,7 @@ func (n *Node) prepareMounts(t state.AssignedTask) (mounts []Mount, _ error) {
 			err = n.disk.mountDirectory(source, m, t.Task)
 		case slices.Contains(state.LocalVolumes(spec), m.Source):
 			prepared.isOfNode = source == m.Source && hasVolumesPerNode(t)
-			err = task.Temporary(n.disk.mountVolume(source, volumeLabels(t, m.VolumeOptions)))
+			err = worker.Temporary(n.disk.mountVolume(source, volumeLabels(t, m.VolumeOptions)))
 		default:
 			continue
 		}

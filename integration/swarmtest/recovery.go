@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	daemon "github.com/meshswarm/meshswarm/agent"
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -126,10 +126,10 @@ func (s *Swarm) RestoreVolumes() (failed error) {
 		return err
 	}
 
-	lost, _ := ownapi.LostSets(s.View().VolumeSets(), nodes)
+	lost, _ := api.LostSets(s.View().VolumeSets(), nodes)
 	var again []*state.VolumeSet
 	for _, set := range lost {
-		if err := s.restoreSet(set, nodes); set.InPlace && ownapi.StatusOf(err) == http.StatusConflict {
+		if err := s.restoreSet(set, nodes); set.InPlace && api.StatusOf(err) == http.StatusConflict {
 			again = append(again, set)
 		} else {
 			failed = errors.Join(failed, err)
@@ -153,8 +153,8 @@ func (s *Swarm) restoreSet(lost *state.VolumeSet, nodes []swarm.Node) error {
 	}
 
 	if set.Change == nil && set.Holder == lost.Holder {
-		request := ownapi.Failover{Node: ownapi.NodeFor(set, "", view.VolumeSets(), nodes)}
-		if _, err := s.Leader().API().FailOver(s.Context(), ownapi.ExactRef(set), request); err != nil {
+		request := api.Failover{Node: api.NodeFor(set, "", view.VolumeSets(), nodes)}
+		if _, err := s.Leader().API().FailOver(s.Context(), api.ExactRef(set), request); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -22,7 +22,7 @@ func TestRehearsalRightAfterDeploy(t *testing.T) {
 
 		report := s.Leader().Rehearse()
 
-		hasIt := func(p ownapi.Part) bool { return p.Name == volume }
+		hasIt := func(p api.Part) bool { return p.Name == volume }
 		if !report.Passed || !slices.ContainsFunc(report.Parts, hasIt) {
 			s.Errorf("the rehearsal has not checked %s: %+v", volume, report)
 		}

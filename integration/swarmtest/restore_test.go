@@ -16,9 +16,9 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	daemon "github.com/meshswarm/meshswarm/agent"
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"
@@ -91,7 +91,7 @@ func TestRestoreAfterEverythingIsLost(t *testing.T) {
 		for _, id := range lost {
 			s.Must(s.Leader().Docker().NodeRemove(s.Context(), id, swarm.NodeRemoveOptions{Force: true}))
 		}
-		_, err = manager.API().FailOver(s.Context(), "db", ownapi.Failover{})
+		_, err = manager.API().FailOver(s.Context(), "db", api.Failover{})
 		s.Must(err)
 		s.Eventually(usualWait, "the restored volume serves", d.servedBy(manager))
 		if restored, _ := s.View().Cluster().Restored(); !d.set().Last.Lost.Equal(restored) {
@@ -109,7 +109,7 @@ func TestRestoreWaitsForRemovedHolder(t *testing.T) {
 		d.holder.Network.Cut()
 		s.Pass(usualWait)
 		s.Must(s.Leader().Docker().NodeRemove(s.Context(), d.holder.ID, swarm.NodeRemoveOptions{Force: true}))
-		_, err := s.Leader().API().FailOver(s.Context(), "db", ownapi.Failover{})
+		_, err := s.Leader().API().FailOver(s.Context(), "db", api.Failover{})
 		if d.set().Change == nil { // the leader may have begun a failover by itself
 			s.Must(err)
 		}
@@ -123,7 +123,7 @@ func TestRestoreWaitsForRemovedHolder(t *testing.T) {
 func (d database) failOverByHand() {
 	d.holder.PowerOff()
 	d.Eventually(time.Minute, "the user's failover", func() error {
-		_, err := d.Leader().API().FailOver(d.Context(), "db", ownapi.Failover{})
+		_, err := d.Leader().API().FailOver(d.Context(), "db", api.Failover{})
 		return err
 	})
 	d.Eventually(time.Minute, "the keeper serves", d.servedBy(d.keeper))
@@ -140,7 +140,7 @@ func backUp(s *Swarm) (restore func()) {
 	how, err := key.Request()
 	s.Must(err)
 	var file bytes.Buffer
-	s.Must(backups.Writer{NodeID: n.ID, Logger: slog.New(slog.DiscardHandler)}.Write(s.View(), how, &file))
+	s.Must(keeper.Writer{NodeID: n.ID, Logger: slog.New(slog.DiscardHandler)}.Write(s.View(), how, &file))
 	return func() {
 		n.PowerOff()
 		n.awaitEnd()

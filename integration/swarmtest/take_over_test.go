@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
@@ -125,7 +125,7 @@ func TestTwoSuccessors(t *testing.T) {
 		old.Must(os.Rename(dir, dir+"-away"))
 		outcome, err := first.Leader().API().TakeOver(first.Context())
 		old.Must(errors.Join(err, os.Rename(dir+"-away", dir)))
-		if outcome == (ownapi.TakeOverOutcome{}) {
+		if outcome == (api.TakeOverOutcome{}) {
 			old.Errorf("the take-over does not say that the store is down")
 		}
 
@@ -165,23 +165,23 @@ func TestRestoredSwarmRunsNoJobs(t *testing.T) {
 func TestAnotherKeyIsRefused(t *testing.T) {
 	Run(t, oneManager, func(s *Swarm) {
 		s.KeepBackups()
-		api, before := s.Leader().API(), s.View().Cluster().Backups
+		own, before := s.Leader().API(), s.View().Cluster().Backups
 
 		other := "key=BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA=\ndirectory=" + s.storeDir()
-		setting := ownapi.BackupSetting{Store: other, Key: before.Key}
-		if _, err := api.KeepBackups(s.Context(), setting); err == nil {
+		setting := api.BackupSetting{Store: other, Key: before.Key}
+		if _, err := own.KeepBackups(s.Context(), setting); err == nil {
 			s.Errorf("a store's file with another key is accepted")
 		}
 
-		question := ownapi.BackupSetting{Store: string(before.Store) + "\n", Key: before.Key, CheckPassphrase: true}
-		outcome, err := api.KeepBackups(s.Context(), question)
+		question := api.BackupSetting{Store: string(before.Store) + "\n", Key: before.Key, CheckPassphrase: true}
+		outcome, err := own.KeepBackups(s.Context(), question)
 		s.Must(err)
 		if after := s.View().Cluster().Backups; !outcome.Unchanged || string(after.Store) != string(before.Store) {
 			s.Errorf("the setup has changed before the passphrase was checked")
 		}
 
-		s.Must(api.StopBackups(s.Context()))
-		_, err = api.KeepBackups(s.Context(), setting)
+		s.Must(own.StopBackups(s.Context()))
+		_, err = own.KeepBackups(s.Context(), setting)
 		s.Must(err)
 	})
 }

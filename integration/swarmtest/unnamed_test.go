@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -92,8 +92,8 @@ func TestRestoredDirectoryWaitsForUnnamedVolume(t *testing.T) {
 		next.RemoveLostNodes()
 		for _, set := range next.View().VolumeSets() {
 			if set.InPlace {
-				to := ownapi.Failover{Node: next.Workers[0].ID}
-				_, err := next.Leader().API().FailOver(next.Context(), ownapi.ExactRef(set), to)
+				to := api.Failover{Node: next.Workers[0].ID}
+				_, err := next.Leader().API().FailOver(next.Context(), api.ExactRef(set), to)
 				s.Must(err)
 			}
 		}

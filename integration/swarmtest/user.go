@@ -15,10 +15,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // This file has what users do. All of it goes through a node's API.
@@ -37,7 +37,7 @@ func (n *Node) Docker() *client.Client {
 }
 
 // API returns a client of the routes below /meshswarm/.
-func (n *Node) API() ownapi.Client { return ownapi.New(n.Docker()) }
+func (n *Node) API() api.Client { return api.New(n.Docker()) }
 
 // Service returns the spec of a replicated service. See engine for the arguments of its containers.
 func Service(name string, replicas uint64, args ...string) swarm.ServiceSpec {
@@ -59,7 +59,7 @@ func Database(name string, failover time.Duration) swarm.ServiceSpec {
 
 // Submit hands a deploy to a manager, and returns its number.
 func (n *Node) Submit(ctx context.Context, stack string, services ...swarm.ServiceSpec) (int, error) {
-	request := ownapi.DeployRequest{Safe: true}
+	request := api.DeployRequest{Safe: true}
 	for _, spec := range services {
 		spec.Labels = maps.Clone(spec.Labels)
 		spec.Labels[state.LabelStack] = stack
@@ -81,7 +81,7 @@ func (s *Swarm) Deploy(stack string, services ...swarm.ServiceSpec) {
 }
 
 // AwaitDeploy waits until a deploy has ended.
-func (s *Swarm) AwaitDeploy(stack string, number int) (p ownapi.DeployProgress) {
+func (s *Swarm) AwaitDeploy(stack string, number int) (p api.DeployProgress) {
 	s.Helper()
 	s.Eventually(time.Hour, fmt.Sprintf("deploy %d of %s ends", number, stack), func() (err error) {
 		const withServices = true
@@ -210,6 +210,6 @@ func On(constraint string, spec swarm.ServiceSpec) swarm.ServiceSpec {
 // Compose returns a spec with the defaults that `meshswarm deploy` gives the services of a new stack.
 func Compose(spec swarm.ServiceSpec) swarm.ServiceSpec {
 	spec.Labels = maps.Clone(spec.Labels)
-	defaults.New().Apply(&spec, defaults.OfServices)
+	stackdefaults.New().Apply(&spec, stackdefaults.OfServices)
 	return spec
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -33,7 +33,7 @@ func BenchmarkSitesFailover(b *testing.B) {
 		hosts[i] = fmt.Sprintf("h%d.example.test", i)
 		create = append(create, "--web", hosts[i]+":8080,dns")
 	}
-	knot, l := dnstest.NewKnot(b, "example.test"), lab.New(b, 4, 3)
+	knot, l := zonetest.NewKnot(b, "example.test"), lab.New(b, 4, 3)
 	l.DetectFailures(b)
 	l.UseWebPorts(b)
 	l.UseDNS(b, knot)
@@ -64,7 +64,7 @@ func BenchmarkSitesFailover(b *testing.B) {
 }
 
 // awaitRecords waits until hosts point at exactly these nodes. It asks more often than lab.Eventually.
-func awaitRecords(t testing.TB, knot *dnstest.Server, hosts []string, nodes ...int) {
+func awaitRecords(t testing.TB, knot *zonetest.Server, hosts []string, nodes ...int) {
 	t.Helper()
 	var want []string
 	for _, i := range nodes {
@@ -83,7 +83,7 @@ func awaitRecords(t testing.TB, knot *dnstest.Server, hosts []string, nodes ...i
 
 // records: a host follows the entry nodes, and the commands say what the swarm does.
 func (s *sites) records(t *testing.T) {
-	knot, hosts := dnstest.NewKnot(t, "example.test"), []string{"shop.example.test"}
+	knot, hosts := zonetest.NewKnot(t, "example.test"), []string{"shop.example.test"}
 	knot.Add(t, "www.example.test. CNAME shop.example.test.")
 	create := []string{"-H", s.Socket(1), "service", "create", "--detach", "--name", "named", "--replicas", "0",
 		"--web", hosts[0] + ":80,http,dns", "--web", "www.example.test:80,http,dns", images.Site}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -73,7 +73,7 @@ func TestDrainMovesCopies(t *testing.T) {
 	if !strings.Contains(out, "meshswarm volume move shop_cache --to NODE") {
 		t.Errorf("the drain does not name the volume that stays:\n%s", out)
 	}
-	manager := ownapi.New(lab.Connect(t, l.Socket(1)))
+	manager := api.New(lab.Connect(t, l.Socket(1)))
 	if set, err := manager.VolumeSet(t.Context(), "shop_db"); err != nil || set.Epoch != 2 || set.Arriving {
 		t.Errorf("after the drain: %+v, %v", set, err)
 	}

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/state"
@@ -72,7 +72,7 @@ func (c counting) await(t *testing.T, what string, ok func(s *state.VolumeSet) b
 	t.Helper()
 	var s state.VolumeSet
 	lab.Eventually(t, 2*time.Minute, what, func() (err error) {
-		if s, err = ownapi.New(c.Nodes[0].API).VolumeSet(t.Context(), c.volume); err == nil && !ok(&s) {
+		if s, err = api.New(c.Nodes[0].API).VolumeSet(t.Context(), c.volume); err == nil && !ok(&s) {
 			err = fmt.Errorf("%+v, change %+v, last %+v", s, s.Change, s.Last)
 		}
 		return err

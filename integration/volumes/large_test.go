@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -63,12 +63,12 @@ func measureCopies(b *testing.B, busy bool, fill func(dir string)) {
 	fill(dir)
 	noErrors(b, unix.Syncfs(int(root.Fd())), root.Close())
 
-	api, copier, begun := ownapi.New(lab.Connect(b, k.Socket(1))), 0, time.Now()
+	own, copier, begun := api.New(lab.Connect(b, k.Socket(1))), 0, time.Now()
 	next := func() (s state.VolumeSet) {
 		since := time.Now()
 		for range ctxtime.Ticks(b.Context(), 100*time.Millisecond) {
 			copier = max(copier, copierPeak(name))
-			s, _ = api.VolumeSet(b.Context(), name)
+			s, _ = own.VolumeSet(b.Context(), name)
 			if s.Status.Err != "" || time.Since(since) > 10*time.Minute {
 				b.Fatalf("no copy: %+v", s)
 			} else if len(s.Keepers) > 0 && s.Copy(s.Keepers[0]).Taken.After(since) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -55,7 +55,7 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 		}
 		return nil
 	})
-	w := &pauseWatch{b: b, api: ownapi.New(lab.Connect(b, k.Socket(1))), volume: name, proc: serverProc(b, group)}
+	w := &pauseWatch{b: b, api: api.New(lab.Connect(b, k.Socket(1))), volume: name, proc: serverProc(b, group)}
 
 	// The WAL would make snapshots rarer still.
 	k.On(b, 1, "service", "update", "--detach", "--label-add", state.LabelVolumeCopies+"=1",
@@ -100,7 +100,7 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 // pauseWatch measures pauses by the state of a process, not by what its node reports.
 type pauseWatch struct {
 	b            *testing.B
-	api          ownapi.Client
+	api          api.Client
 	volume, proc string
 	begun        []time.Time
 	paused       []time.Duration

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -161,7 +161,7 @@ func (c counting) drainHolder(t *testing.T) {
 	holder, _, _ := c.writeAhead(t)
 	id := c.On(1, "node", "inspect", "--format", "{{.ID}}", "node1")
 	t.Log(c.On(1, "node", "update", "--availability", "drain", "--wait", fmt.Sprint("node", holder)))
-	s, err := ownapi.New(c.Nodes[0].API).VolumeSet(t.Context(), c.volume)
+	s, err := api.New(c.Nodes[0].API).VolumeSet(t.Context(), c.volume)
 	if err != nil || s.Copy(id).Snapshot == "" {
 		t.Fatalf("after the drain: %+v, %v", s, err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -143,9 +143,9 @@ func (b broker) loseHolder(t *testing.T) {
 		failsOver := len(s.Keepers) == 1 && len(s.Obeyed.Keepers) == 1 && s.Obeyed.Wait > 0
 		return failsOver && s.Copy(s.Keepers[0]).Taken.After(since)
 	}
-	api := ownapi.New(lab.Connect(t, b.Socket(1)))
+	own := api.New(lab.Connect(t, b.Socket(1)))
 	lab.Eventually(t, 2*time.Minute, "a new copy", func() error {
-		s, err := api.VolumeSet(t.Context(), "shop_data")
+		s, err := own.VolumeSet(t.Context(), "shop_data")
 		if err == nil && !isCopied(&s) {
 			err = fmt.Errorf("%+v", s)
 		}

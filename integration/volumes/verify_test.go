@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -179,11 +179,11 @@ func (s verifiedSwarm) passes(t *testing.T) {
 	t.Helper()
 	out := s.RunCommands(t, 1, "meshswarm backup --verify --format json 2>/dev/null || true")
 	t.Log(out)
-	var report ownapi.Rehearsal
+	var report api.Rehearsal
 	if err := json.Unmarshal([]byte(out), &report); err != nil || !report.Passed {
 		t.Fatalf("the rehearsal has not passed: %v", err)
 	}
-	if p := report.Parts[len(report.Parts)-1]; p.Result != ownapi.PartStarted || p.Node != "node2" {
+	if p := report.Parts[len(report.Parts)-1]; p.Result != api.PartStarted || p.Node != "node2" {
 		t.Fatalf("the database was not started on its node: %+v", p)
 	}
 	if left := s.scratch(t); len(left) > 0 {

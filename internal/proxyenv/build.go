@@ -20,8 +20,9 @@ type BuildProxy struct {
 	onLoopback bool
 }
 
-// NewBuildProxy returns the proxy of a node with these settings; nil stands for its environment. The proxy for HTTPS also serves
-// plain HTTP unless that has its own, because a node stores only the first, and package managers use the second.
+// NewBuildProxy returns the proxy of a node with these settings; nil stands for its environment. The proxy for HTTPS
+// also serves plain HTTP unless that has its own, because a node stores only the first, and package managers use the
+// second.
 func NewBuildProxy(node *httpproxy.Config) BuildProxy {
 	if node == nil {
 		node = httpproxy.FromEnvironment()

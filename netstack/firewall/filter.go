@@ -6,14 +6,14 @@ import (
 	"strings"
 	"sync/atomic"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Task describes a task, or a step of a build.
 type Task struct {
 	// ServiceID is the service for which refusals are recorded.
 	ID, ServiceID string
-	List          *egresslist.List
+	List          *egress.List
 	// Hosts are the extra hosts of the task's spec, as lines of hosts(5).
 	Hosts []string
 	// Machine says which ports of its own machine the task reaches.
@@ -33,7 +33,7 @@ type Filter struct {
 	search   []string
 	// hosts has the names of extra hosts by their address. Those of host-gateway have the zero address.
 	hosts   map[netip.Addr][]string
-	list    atomic.Pointer[egresslist.List]
+	list    atomic.Pointer[egress.List]
 	learned learned
 	file    learnedFile
 
@@ -68,7 +68,7 @@ func parseHosts(lines []string) map[netip.Addr][]string {
 			continue
 		}
 		addr, err := netip.ParseAddr(strings.Trim(fields[0], "[]"))
-		if err != nil && fields[0] != egresslist.HostGateway {
+		if err != nil && fields[0] != egress.HostGateway {
 			continue
 		}
 		for _, name := range fields[1:] {
@@ -81,7 +81,7 @@ func parseHosts(lines []string) map[netip.Addr][]string {
 func canonical(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
 // List returns the list that is in force. It is nil if everything is allowed.
-func (f *Filter) List() *egresslist.List {
+func (f *Filter) List() *egress.List {
 	if f == nil {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (f *Filter) List() *egresslist.List {
 }
 
 // SetList replaces the list. Calls must not overlap. Open connections end with the next Netstack.SetTables.
-func (f *Filter) SetList(l *egresslist.List) {
+func (f *Filter) SetList(l *egress.List) {
 	if l.Equal(f.List()) {
 		return
 	}
@@ -109,7 +109,7 @@ type Destination struct {
 
 // A Pass records why a connection was allowed, so that the connection outlives its learned address.
 type Pass struct {
-	list  *egresslist.List
+	list  *egress.List
 	names *[]string // those of the address; nil if it had none
 }
 
@@ -149,7 +149,7 @@ func (f *Filter) Check(d Destination, last Pass) (Pass, bool) {
 // AllowsSite reports whether the task has learned the destination for a site of the swarm, and could reach that site at
 // a public address. The node then has to serve the connection itself, because anyone may point a name at any address.
 func (f *Filter) AllowsSite(d Destination, isSite func(name string) bool) bool {
-	list, public := f.List(), egresslist.Target{Port: d.To.Port(), Public: true}
+	list, public := f.List(), egress.Target{Port: d.To.Port(), Public: true}
 	return anyName(f.learned.use(d.To.Addr()), func(name string) bool {
 		return isSite(name) && (list.Allows(public) || list.AllowsAs(name, public))
 	})
@@ -171,9 +171,9 @@ func (d Destination) final() netip.AddrPort {
 	return netip.AddrPortFrom(addr, d.To.Port())
 }
 
-func (f *Filter) target(d Destination) egresslist.Target {
+func (f *Filter) target(d Destination) egress.Target {
 	addr := d.final().Addr()
-	return egresslist.Target{Addr: addr, Port: d.To.Port(), Public: f.firewall.IsPublic(addr)}
+	return egress.Target{Addr: addr, Port: d.To.Port(), Public: f.firewall.IsPublic(addr)}
 }
 
 // hostNames returns the names that the task's extra hosts give to a destination.

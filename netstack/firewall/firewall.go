@@ -1,4 +1,4 @@
-// Package firewall applies egress lists (package egresslist) to the tasks of one node, and keeps them from the ports of
+// Package firewall applies egress lists (package egress) to the tasks of one node, and keeps them from the ports of
 // its machine. It has the state that this needs: which addresses a task has learned for its names, which addresses are
 // the machine's own, and what was refused.
 //
@@ -22,7 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 const (
@@ -68,7 +68,7 @@ func (w *Firewall) SetNodes(addrs map[netip.Addr]bool) { w.nodes.Store(&addrs) }
 // another node.
 func (w *Firewall) IsPublic(a netip.Addr) bool {
 	a = inner(a)
-	if !egresslist.IsPublic(a) || (*w.nodes.Load())[a] {
+	if !egress.IsPublic(a) || (*w.nodes.Load())[a] {
 		return false
 	}
 	own := w.listInterfaces()

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // testFirewall is that of a machine with public addresses, in a swarm with the node 198.51.100.9.
@@ -32,11 +32,11 @@ func testFirewall() *Firewall {
 	return w
 }
 
-func list(value string) *egresslist.List {
+func list(value string) *egress.List {
 	if value == "" {
 		return nil
 	}
-	return egresslist.In(map[string]string{egresslist.Label: value})
+	return egress.In(map[string]string{egress.Label: value})
 }
 
 func to(text string) Destination { return Destination{To: netip.MustParseAddrPort(text)} }

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // The node makes a task's connections, so those to the machine's own addresses arrive on its loopback device, where
@@ -18,10 +18,10 @@ const dnsPort = 53
 type MachineRule struct {
 	// Closed refuses the ports that nothing opens. Without it, their use is only recorded.
 	Closed bool
-	// Hosts are results of egresslist.HostAddresses. One that stands for this machine opens all its addresses.
+	// Hosts are results of egress.HostAddresses. One that stands for this machine opens all its addresses.
 	Hosts []string
 	// List opens what it allows, unless it is nil.
-	List *egresslist.List
+	List *egress.List
 }
 
 // machineRule is a MachineRule for this machine.
@@ -32,7 +32,7 @@ type machineRule struct {
 }
 
 func compileRule(rule MachineRule) *machineRule {
-	r := &machineRule{MachineRule: rule, hasGateway: slices.Contains(rule.Hosts, egresslist.HostGateway)}
+	r := &machineRule{MachineRule: rule, hasGateway: slices.Contains(rule.Hosts, egress.HostGateway)}
 	for _, host := range rule.Hosts {
 		if a, err := netip.ParseAddr(host); err == nil {
 			r.addrs = append(r.addrs, a)
@@ -43,7 +43,7 @@ func compileRule(rule MachineRule) *machineRule {
 
 // opens reports whether the rule has an entry for a port of the machine. names are those that a task has learned for
 // the target's address. Extra hosts give it none, because a deployer can add those.
-func (r *machineRule) opens(w *Firewall, t egresslist.Target, names *[]string) bool {
+func (r *machineRule) opens(w *Firewall, t egress.Target, names *[]string) bool {
 	if r.hasGateway || slices.ContainsFunc(r.addrs, w.isOwn) {
 		return true
 	}
@@ -106,7 +106,7 @@ func (f *Filter) ReachesSitesAt(d Destination) bool {
 		return w.served("tcp", to)
 	}
 
-	isPrivateNode := (*w.nodes.Load())[to.Addr()] && !egresslist.IsPublic(to.Addr())
+	isPrivateNode := (*w.nodes.Load())[to.Addr()] && !egress.IsPublic(to.Addr())
 	return isPrivateNode && slices.ContainsFunc(w.listInterfaces().addrs, func(own netip.Prefix) bool {
 		return w.served("tcp", netip.AddrPortFrom(own.Addr(), to.Port())) // otherwise another server has the port
 	})

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // machineMemory is how long the use of a machine's port is reported, unless a task still has the port open.
@@ -29,7 +29,7 @@ func (f *Filter) RecordMachine(protocol string, d Destination, verdict MachineVe
 	isStandalone := f.service == ""
 	if isStandalone && verdict == MachineRefused && !f.hasLogged.Swap(true) {
 		f.firewall.log.Warn("a standalone container was refused a port of its own machine: if it needs that, "+
-			"create it with --add-host "+egresslist.MachineHost, "task", f.task, "port", r.Port, "protocol", protocol)
+			"create it with --add-host "+egress.MachineHost, "task", f.task, "port", r.Port, "protocol", protocol)
 	}
 }
 
@@ -45,7 +45,7 @@ func (f *Filter) BuildRefusal() error {
 		return nil
 	}
 	return fmt.Errorf("the build was refused port %d/%s of its own machine: if it needs that, add `%s` below `build`, "+
-		"or pass --add-host %s", r.Port, r.Protocol, egresslist.MachineLine, egresslist.MachineHost)
+		"or pass --add-host %s", r.Port, r.Protocol, egress.MachineLine, egress.MachineHost)
 }
 
 // SettleMachine drops the records of the machine's ports that need no attention any more. newest has the rule of each

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // A node keeps the latest maxRefusals destinations for each of the latest maxServices services with a refusal.
@@ -44,7 +44,7 @@ type refusals struct {
 
 type refusal struct {
 	Refusal
-	target egresslist.Target
+	target egress.Target
 	names  *[]string // learned for a port of the machine
 }
 
@@ -62,7 +62,7 @@ func (w *Firewall) Refusals(serviceID string) (all []Refusal) {
 }
 
 // ForgetAllowed drops the refusals of a service that its new list allows.
-func (w *Firewall) ForgetAllowed(serviceID string, l *egresslist.List) {
+func (w *Firewall) ForgetAllowed(serviceID string, l *egress.List) {
 	w.refusals.forget(serviceID, func(r refusal) bool {
 		if r.Machine {
 			return false // SettleMachine drops those

@@ -6,8 +6,8 @@
 // per node. A Subscription records what a node has of these topics; its Next returns the Update that the node needs.
 //
 // Changes for several nodes are sent in shares: the changes of one topic, encoded and compressed once for all of them.
-// On the node, a Set assembles them. Package agent/manager/dispatch transports both. A new session resumes from the node's
-// Digest, with any leader.
+// On the node, a Set assembles them. Package agent/manager/dispatch transports both. A new session resumes from the
+// node's Digest, with any leader.
 //
 // An Assigner is safe for concurrent use. A Subscription and a Set must be used by one goroutine at a time. None has a
 // goroutine of its own. Package assigntest computes the same result with a simple function of a view, for tests.

@@ -8,8 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
@@ -31,13 +30,13 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 	if s := v.Service(t.ServiceID); s != nil {
 		b.labels = s.Spec.Labels
 		if s.Confinement.PublicOnly {
-			b.labels = egresslist.Confine(b.labels)
+			b.labels = egress.Confine(b.labels)
 		}
 		b.machine = s.Machine.For(t)
 		b.auth = s.RegistryAuth
 		b.former = s.FormerPorts[t.SpecVersion]
 		if b.revision != nil && !s.PendingDelete {
-			b.discards = stackvolume.DiscardsInTheWay(v.Node(t.NodeID), t, b.revision.Spec.ContainerSpec, b.labels)
+			b.discards = state.DiscardsInTheWay(v.Node(t.NodeID), t, b.revision.Spec.ContainerSpec, b.labels)
 		}
 		if b.auth != "" && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
 			b.auth = "" // the registry of a hook, or of an earlier spec, must not get the credentials

@@ -4,20 +4,20 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // A task of any kind and revision gets its service's present list, and gets it again when the confinement changes.
 func TestTasksGetTheEgressList(t *testing.T) {
-	own, _ := egresslist.Parse("a.example")
+	own, _ := egress.Parse("a.example")
 	for _, task := range []*state.Task{{SpecVersion: 1}, {Hook: true}, {Hook: true, OneOff: true}} {
 		task.ServiceID = "web"
 		var last *taskBody
-		for i, want := range []*egresslist.List{own, own.PublicOnly()} {
+		for i, want := range []*egress.List{own, own.PublicOnly()} {
 			service := &state.Service{ID: "web", SpecVersion: 2, Confinement: state.Confinement{PublicOnly: i > 0}}
-			service.Spec.Labels = map[string]string{egresslist.Label: own.String()}
+			service.Spec.Labels = map[string]string{egress.Label: own.String()}
 			body := newTaskBody(state.New().View().With([]state.Object{service}), task)
-			got := egresslist.In(body.value(nil).(state.AssignedTask).ServiceLabels)
+			got := egress.In(body.value(nil).(state.AssignedTask).ServiceLabels)
 			if !got.Equal(want) || (last != nil && last.same(body)) || len(service.Spec.Labels) != 1 {
 				t.Errorf("%+v gets %#v, want %#v", task, got, want)
 			}

@@ -6,7 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // recordUse stores what the holder and `status` have to know about the services of a set.
@@ -46,7 +46,7 @@ func (p *Planner) findPassive(s *state.VolumeSet) {
 // the server leaves there must not stop its WAL.
 func (p *Planner) isBesideDatabase(volume string) bool {
 	return state.IsKept(volume) && slices.ContainsFunc(p.places[volume], func(at *place) bool {
-		return database.IsPostgres(at.service.Spec.TaskTemplate.ContainerSpec.Image)
+		return dbimage.IsPostgres(at.service.Spec.TaskTemplate.ContainerSpec.Image)
 	})
 }
 

@@ -15,7 +15,6 @@ import (
 	"os"
 
 	"github.com/meshswarm/meshswarm/internal/durable"
-	datasync "github.com/meshswarm/meshswarm/internal/durable"
 )
 
 const (
@@ -147,7 +146,7 @@ func (j *Journal[T]) append(record []byte) (fs.FileInfo, error) {
 	if end >= j.file.Size() {
 		_, _ = f.WriteAt(make([]byte, growth), end) // the record is valid without it
 	}
-	if err := datasync.SyncData(f); err != nil {
+	if err := durable.SyncData(f); err != nil {
 		return nil, err
 	}
 	if _, err := f.WriteAt([]byte(confirmed), end); err != nil {

@@ -2,9 +2,9 @@
 // container's command. So the values never appear in anything that an engine stores or shows.
 //
 // The node mounts its own binary at Path, which needs nothing from the image, and prefixes each command with it: the
-// task's, its health check, and those of exec (agent/worker/executor/secret_env.go, agent/apiserver/task_exec.go). The label is in
-// state/secret_env.go. The container's environment names the files. Containers outlive upgrades of their node, and
-// keep the binary that they started with: a later version must be able to call this one.
+// task's, its health check, and those of exec (agent/worker/executor/secret_env.go, agent/apiserver/task_exec.go). The
+// label is in state/secret_env.go. The container's environment names the files. Containers outlive upgrades of their
+// node, and keep the binary that they started with: a later version must be able to call this one.
 //
 // Package early starts Main before the rest of the binary is initialized, so this package imports next to nothing.
 package secretenv

@@ -3,7 +3,7 @@ package egress
 import (
 	"net/netip"
 
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 var (
@@ -40,5 +40,5 @@ func IsPublic(a netip.Addr) bool {
 			return false
 		}
 	}
-	return publicip.IsPublic(a)
+	return ipaddr.IsPublic(a)
 }

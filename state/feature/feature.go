@@ -5,7 +5,7 @@
 //
 // A row also lists the labels, site options and routes with which users ask for the feature. The API refuses those
 // below the row's level (agent/apiserver/features.go, agent/manager/validate/features.go), so they need no check of
-// their own. The command learns the swarm's level from ownapi.Client.Level.
+// their own. The command learns the swarm's level from api.Client.Level.
 package feature
 
 import (

@@ -1,5 +1,5 @@
-// Package stackdefaults derives the settings that a Compose file leaves out. They follow from the file and from one number
-// in the stack's record, which says which defaults the stack has, as the go line of a module does. They never
+// Package stackdefaults derives the settings that a Compose file leaves out. They follow from the file and from one
+// number in the stack's record, which says which defaults the stack has, as the go line of a module does. They never
 // depend on whether a service is new.
 //
 // A stack that had services before it had a record, as after `docker stack deploy`, gets a lower number. What those

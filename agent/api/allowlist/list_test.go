@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -51,7 +51,7 @@ func TestCopy(t *testing.T) {
 	testCopy[swarm.Config](t, Content)
 	testCopy[network.Summary](t, Network)
 	testCopy[events.Message](t, Event)
-	testCopy[ownapi.Stats](t, Stats)
+	testCopy[api.Stats](t, Stats)
 	testCopy[map[string]state.Runs](t, Runs)
 }
 

@@ -8,20 +8,21 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 func TestShown(t *testing.T) {
+	const hidden = reason.Hidden
 	secret := reason.Private("hunter2")
 	for want, m := range map[string]reason.Message{
-		"any new words on node1":                       reason.Sprintf("any new words on %s", "node1"),
-		"no node (constraints; full) " + reason.Hidden: reason.Sprintf("no node (constraints: %s, %s; full)", secret, secret),
-		"has its files in … on a " + reason.Hidden:     reason.Sprintf("has its files in %s on a", secret),
-		"hook: exit code 3 " + reason.Hidden:           reason.Sprintf("hook: %s", reason.Private("exit code 3: hunter2")),
-		"pull: access denied " + reason.Hidden:         reason.Sprintf("pull: %v", errors.New("hunter2: access denied")),
-		reason.Hidden:                                  reason.FromText("hunter2"),
+		"any new words on node1":                reason.Sprintf("any new words on %s", "node1"),
+		"no node (constraints; full) " + hidden: reason.Sprintf("no node (constraints: %s, %s; full)", secret, secret),
+		"has its files in … on a " + hidden:     reason.Sprintf("has its files in %s on a", secret),
+		"hook: exit code 3 " + hidden:           reason.Sprintf("hook: %s", reason.Private("exit code 3: hunter2")),
+		"pull: access denied " + hidden:         reason.Sprintf("pull: %v", errors.New("hunter2: access denied")),
+		hidden:                                  reason.FromText("hunter2"),
 	} {
 		if got := reason.Shown(m); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -57,21 +58,21 @@ func TestReasonsPassTheFilter(t *testing.T) {
 func TestReasonsInStatsPassTheFilter(t *testing.T) {
 	m := reason.Sprintf("new words: %s", reason.Private("hunter2"))
 	text, table := m.String(), reason.TableOf(m)
-	stats := ownapi.Stats{
+	stats := api.Stats{
 		Backups:         &state.BackupStatus{Err: text, Reasons: table},
-		LoneImages:      []ownapi.LoneImage{{Error: text, Reasons: table}},
+		LoneImages:      []api.LoneImage{{Error: text, Reasons: table}},
 		VolumeSets:      []*state.VolumeSet{{Problem: text, Reasons: table}},
-		TroubledSites:   []ownapi.Site{{Problem: text, Reasons: table}},
+		TroubledSites:   []api.Site{{Problem: text, Reasons: table}},
 		TroubledRecords: map[string]state.HostRecords{"a.example": {Problem: text, Reasons: table}},
 	}
-	for name, read := range map[string]func(*ownapi.Stats) reason.Message{
-		"backups": func(s *ownapi.Stats) reason.Message { return s.Backups.Reasons.Of(s.Backups.Err) },
-		"image":   func(s *ownapi.Stats) reason.Message { return s.LoneImages[0].Reasons.Of(s.LoneImages[0].Error) },
-		"set":     func(s *ownapi.Stats) reason.Message { return s.VolumeSets[0].Reasons.Of(s.VolumeSets[0].Problem) },
-		"site": func(s *ownapi.Stats) reason.Message {
+	for name, read := range map[string]func(*api.Stats) reason.Message{
+		"backups": func(s *api.Stats) reason.Message { return s.Backups.Reasons.Of(s.Backups.Err) },
+		"image":   func(s *api.Stats) reason.Message { return s.LoneImages[0].Reasons.Of(s.LoneImages[0].Error) },
+		"set":     func(s *api.Stats) reason.Message { return s.VolumeSets[0].Reasons.Of(s.VolumeSets[0].Problem) },
+		"site": func(s *api.Stats) reason.Message {
 			return s.TroubledSites[0].Reasons.Of(s.TroubledSites[0].Problem)
 		},
-		"records": func(s *ownapi.Stats) reason.Message {
+		"records": func(s *api.Stats) reason.Message {
 			records := s.TroubledRecords["a.example"]
 			return records.Reasons.Of(records.Problem)
 		},

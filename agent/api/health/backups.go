@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -13,7 +13,7 @@ import (
 // gapProblems reports what belongs in the off-site backup, and is missing. What a rule or the user leaves out is no
 // problem. A backup that includes no volumes is one problem, or each new volume would send a notification about the
 // same setting.
-func gapProblems(stats ownapi.Stats) (found []Problem) {
+func gapProblems(stats api.Stats) (found []Problem) {
 	var omitted []state.BackupGap
 	for _, g := range stats.BackupGaps {
 		switch {
@@ -21,7 +21,7 @@ func gapProblems(stats ownapi.Stats) (found []Problem) {
 		case g.Cause == state.GapStateOnly && stats.Backups != nil:
 			omitted = append(omitted, g)
 		default:
-			found = append(found, gapProblem(ownapi.Gap(g), stats.Backups))
+			found = append(found, gapProblem(api.Gap(g), stats.Backups))
 		}
 	}
 
@@ -37,7 +37,7 @@ func stateOnlyProblem(omitted []state.BackupGap) Problem {
 	var names []string
 	for _, g := range omitted[:min(len(omitted), maxNamed)] {
 		name := g.Name
-		if ownapi.Gap(g).IsPath() {
+		if api.Gap(g).IsPath() {
 			name = "a path of " + g.Service
 		}
 		names = append(names, name)
@@ -56,7 +56,7 @@ func stateOnlyProblem(omitted []state.BackupGap) Problem {
 
 // gapProblem describes a gap that IsMissing. backups is nil if `backup --outside` is not set up, so that only single
 // services have off-site stores.
-func gapProblem(g ownapi.Gap, backups *state.BackupStatus) Problem {
+func gapProblem(g api.Gap, backups *state.BackupStatus) Problem {
 	p := Problem{Severity: Warning, Kind: KindService, ID: g.Service, Name: g.Service}
 	var subject reason.Message
 

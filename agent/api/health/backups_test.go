@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,7 +21,7 @@ func TestGapProblems(t *testing.T) {
 		state.GapShared:   "",
 		state.GapDropped:  "",
 	} {
-		stats := ownapi.Stats{
+		stats := api.Stats{
 			Backups: &state.BackupStatus{}, BackupGaps: []state.BackupGap{{Cause: cause, Name: "x", Service: "app"}},
 		}
 		p := append(problemsOf(nil, nil, nil, stats, now), Problem{})[0]
@@ -32,7 +32,7 @@ func TestGapProblems(t *testing.T) {
 }
 
 func TestGapsOfPaths(t *testing.T) {
-	stats := ownapi.Stats{Backups: &state.BackupStatus{}, BackupGaps: []state.BackupGap{
+	stats := api.Stats{Backups: &state.BackupStatus{}, BackupGaps: []state.BackupGap{
 		{Cause: state.GapTooLarge, Name: "/home/ada/media", Service: "app", Node: "n1", Size: 2 << 40},
 		{Cause: state.GapTooLarge, Name: "/home/ada/media", Service: "app", Node: "n2"},
 		{Cause: state.GapNotYet, Name: "/home/ada/data", Service: "app", Node: "n1", Target: "/data",
@@ -66,7 +66,7 @@ func TestGapsOfPaths(t *testing.T) {
 
 // New volumes must not each send a notification about the one setting that leaves all of them out.
 func TestBackupWithoutVolumesIsOneProblem(t *testing.T) {
-	stats, keys := ownapi.Stats{Backups: &state.BackupStatus{}}, map[string]bool{}
+	stats, keys := api.Stats{Backups: &state.BackupStatus{}}, map[string]bool{}
 	var last Problem
 	for _, name := range strings.Fields("a b c d e f g") {
 		stats.BackupGaps = append(stats.BackupGaps, state.BackupGap{Cause: state.GapStateOnly, Name: name})
@@ -87,7 +87,7 @@ func TestImageGaps(t *testing.T) {
 	} {
 		severity, end, _ := strings.Cut(want, ": ")
 		for _, gap.Cause = range []state.GapCause{state.GapImage, state.GapFiles} {
-			p := gapProblem(ownapi.Gap(gap), &state.BackupStatus{})
+			p := gapProblem(api.Gap(gap), &state.BackupStatus{})
 			if p.Severity != severity || !strings.Contains(p.Text, end) {
 				t.Errorf("want %s: %+v", want, p)
 			}

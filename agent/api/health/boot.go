@@ -5,12 +5,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // bootProblems finds the nodes that nothing would start again after a reboot.
-func bootProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem) {
+func bootProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) {
 	for _, n := range stats {
 		if n.NoBoot {
 			p := nodeWarning(nodes, n.ID, "boot")
@@ -24,7 +24,7 @@ func bootProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem
 }
 
 // shutdownProblems finds the holders of replicated volumes that may not send their final snapshots at a shutdown.
-func shutdownProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
+func shutdownProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 	for _, n := range stats.Nodes {
 		holdsCopied := func(s *state.VolumeSet) bool { return s.Holder == n.ID && s.Replicated() }
 		if n.ShutdownRisk == "" || !slices.ContainsFunc(stats.VolumeSets, holdsCopied) {
@@ -32,7 +32,7 @@ func shutdownProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) 
 		}
 		p := nodeWarning(nodes, n.ID, "shutdown")
 		p.Text = "has too little time to stop when its machine shuts down"
-		if n.ShutdownRisk == ownapi.ShutdownUnordered {
+		if n.ShutdownRisk == api.ShutdownUnordered {
 			p.Text = "does not run in its systemd unit, so a shutdown does not wait for it"
 		}
 		p.Text += ": the copies of its volumes may miss the final snapshot. Run `node add --sudo` for it again, or " +

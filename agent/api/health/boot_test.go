@@ -5,18 +5,18 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // Only a node whose volumes have copies loses something if it cannot stop in order.
 func TestShutdownProblems(t *testing.T) {
 	copied := state.CopyPolicy{Copies: 1, Every: time.Minute}
-	found := shutdownProblems(nil, ownapi.Stats{
-		Nodes: []ownapi.NodeStats{
-			{ID: "cron", ShutdownRisk: ownapi.ShutdownUnordered},
-			{ID: "ubuntu", ShutdownRisk: ownapi.ShutdownHasty},
-			{ID: "without-copies", ShutdownRisk: ownapi.ShutdownHasty},
+	found := shutdownProblems(nil, api.Stats{
+		Nodes: []api.NodeStats{
+			{ID: "cron", ShutdownRisk: api.ShutdownUnordered},
+			{ID: "ubuntu", ShutdownRisk: api.ShutdownHasty},
+			{ID: "without-copies", ShutdownRisk: api.ShutdownHasty},
 			{ID: "debian"},
 		},
 		VolumeSets: []*state.VolumeSet{

@@ -7,12 +7,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 // budgetProblems finds the nodes that refuse or drop traffic for lack of room.
-func budgetProblems(nodes []swarm.Node, services []swarm.Service, stats []ownapi.NodeStats) (found []Problem) {
+func budgetProblems(nodes []swarm.Node, services []swarm.Service, stats []api.NodeStats) (found []Problem) {
 	for _, n := range stats {
 		for _, s := range n.Shortages {
 			p := nodeWarning(nodes, n.ID, "traffic budget")
@@ -34,7 +34,7 @@ func serviceWords(services []swarm.Service, id string) string {
 }
 
 // shortageText has no counts, so that a problem stays the same while it lasts.
-func shortageText(s ownapi.Shortage, ofService, budgetSize string) string {
+func shortageText(s api.Shortage, ofService, budgetSize string) string {
 	refused := "has refused connections or requests" + ofService + " within the last minute"
 	switch budget.Cause(s.Cause) {
 	case budget.NoFiles:

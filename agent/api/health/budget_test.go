@@ -7,25 +7,25 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 func TestBudgetProblems(t *testing.T) {
 	nodes := []swarm.Node{{ID: "n1", Description: swarm.NodeDescription{Hostname: "small"}}}
 	for name, tc := range map[string]struct {
-		budget    ownapi.TrafficBudget
-		shortages []ownapi.Shortage
+		budget    api.TrafficBudget
+		shortages []api.Shortage
 		want      string
 	}{
 		"no budget":         {},
-		"refusals long ago": {budget: ownapi.TrafficBudget{Size: 128 << 20, Used: 127 << 20, Refusals: 9}},
+		"refusals long ago": {budget: api.TrafficBudget{Size: 128 << 20, Used: 127 << 20, Refusals: 9}},
 		"refusals now": {
-			ownapi.TrafficBudget{Size: 128 << 20, Used: 96 << 20, Refusals: 9, Refusing: true},
-			[]ownapi.Shortage{{Cause: string(budget.NoMemory)}}, "(128MiB)",
+			api.TrafficBudget{Size: 128 << 20, Used: 96 << 20, Refusals: 9, Refusing: true},
+			[]api.Shortage{{Cause: string(budget.NoMemory)}}, "(128MiB)",
 		},
 	} {
-		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", TrafficBudget: tc.budget, Shortages: tc.shortages}}}
+		stats := api.Stats{Nodes: []api.NodeStats{{ID: "n1", TrafficBudget: tc.budget, Shortages: tc.shortages}}}
 		var got Problem
 		for _, p := range problemsOf(nodes, nil, nil, stats, time.Now()) {
 			if p.Topic == "traffic budget" {
@@ -47,7 +47,7 @@ func TestShortagesNameServiceAndRemedy(t *testing.T) {
 		budget.NoPorts: "ip_local_port_range",
 	}
 	for _, cause := range budget.Causes() {
-		stats := []ownapi.NodeStats{{ID: "n1", Shortages: []ownapi.Shortage{{Service: "s1", Cause: string(cause)}}}}
+		stats := []api.NodeStats{{ID: "n1", Shortages: []api.Shortage{{Service: "s1", Cause: string(cause)}}}}
 		got := budgetProblems(nodes, services, stats)
 		if len(got) != 1 || !strings.Contains(got[0].Text, "of service broker") ||
 			remedies[cause] == "" || !strings.Contains(got[0].Text, remedies[cause]) {
@@ -58,7 +58,7 @@ func TestShortagesNameServiceAndRemedy(t *testing.T) {
 
 func TestShortageOfPortsNamesDestination(t *testing.T) {
 	for destination, want := range map[string]string{"192.0.2.1:5432": "to 192.0.2.1:5432 ", "": "to the outside "} {
-		shortage := ownapi.Shortage{Cause: string(budget.NoPorts), Destination: destination}
+		shortage := api.Shortage{Cause: string(budget.NoPorts), Destination: destination}
 
 		if got := shortageText(shortage, "", ""); !strings.Contains(got, want) {
 			t.Errorf("the text for the destination %q is %q, want %q in it", destination, got, want)

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // KindSite is the kind of problems with sites. For a host's certificate or DNS records, ID and Name are the host's
@@ -12,19 +12,19 @@ import (
 const KindSite = "site"
 
 // certificateProblems has a problem for each host in a list of troubled sites.
-func certificateProblems(sites []ownapi.Site, now time.Time) (found []Problem) {
+func certificateProblems(sites []api.Site, now time.Time) (found []Problem) {
 	for _, s := range sites {
 		if s.AuthProblem != "" {
 			found = append(found, Problem{Severity: Error, Kind: KindSite, ID: s.URL, Name: s.Route,
 				Text: because("rejects every visitor", s.AuthProblem), Command: "meshswarm web ls"})
-			if s.State == ownapi.SiteReady {
+			if s.State == api.SiteReady {
 				continue
 			}
 		}
 		p := Problem{Severity: Error, Kind: KindSite, ID: s.Host, Name: s.Host, Command: "meshswarm web ls"}
 		end := s.Expires.UTC().Format("2006-01-02 15:04 MST")
 		switch {
-		case s.State == ownapi.SitePending:
+		case s.State == api.SitePending:
 			p.Severity, p.Text = Info, "is waiting for its certificate"
 		case s.Expires.IsZero():
 			p.Text = "has no certificate"

@@ -6,18 +6,18 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestCertificateProblems(t *testing.T) {
 	now := time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
 	var got []string
-	for _, p := range certificateProblems([]ownapi.Site{
-		{Host: "a", State: ownapi.SitePending},
-		{Host: "b", State: ownapi.SiteFailed, Problem: "refused", Retry: now.Add(time.Hour)},
-		{Host: "c", State: ownapi.SiteAtRisk, Problem: "rotate", Expires: now.Add(time.Hour)},
-		{Host: "d", State: ownapi.SiteFailed, Problem: "rotate", Expires: now.Add(-time.Hour)},
-		{Route: "e/x", State: ownapi.SiteReady, AuthProblem: "no service"},
+	for _, p := range certificateProblems([]api.Site{
+		{Host: "a", State: api.SitePending},
+		{Host: "b", State: api.SiteFailed, Problem: "refused", Retry: now.Add(time.Hour)},
+		{Host: "c", State: api.SiteAtRisk, Problem: "rotate", Expires: now.Add(time.Hour)},
+		{Host: "d", State: api.SiteFailed, Problem: "rotate", Expires: now.Add(-time.Hour)},
+		{Route: "e/x", State: api.SiteReady, AuthProblem: "no service"},
 	}, now) {
 		got = append(got, p.Severity+": "+p.Name+" "+p.Text+" → "+p.Command)
 	}

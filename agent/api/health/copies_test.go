@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -198,7 +198,7 @@ func TestMoveIsNoProblem(t *testing.T) {
 		s.Spec.Name = "db"
 		got := problemsOf([]swarm.Node{node("a", swarm.NodeStateReady, "")}, []swarm.Service{s},
 			[]swarm.Task{task(1, swarm.TaskStatePending, c.minutes, "waits")},
-			ownapi.Stats{VolumeSets: []*state.VolumeSet{&c.set}}, now)
+			api.Stats{VolumeSets: []*state.VolumeSet{&c.set}}, now)
 		if len(got) == 0 || got[0].Severity != c.want {
 			t.Errorf("%s: the worst is no %s: %q", name, c.want, lines(got))
 		}

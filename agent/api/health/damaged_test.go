@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
@@ -16,7 +16,7 @@ func TestDamagedRecords(t *testing.T) {
 	n.Description.Engine.Labels = map[string]string{
 		"zone": "a", jsonfile.DamagedLabel + "a": "has one", jsonfile.DamagedLabel + "b": "has another",
 	}
-	got := problemsOf([]swarm.Node{n}, nil, nil, ownapi.Stats{}, time.Now())
+	got := problemsOf([]swarm.Node{n}, nil, nil, api.Stats{}, time.Now())
 	if len(got) != 2 || got[0].Name != "vm1" || got[0].Severity != Warning || got[0].Text != "has one" ||
 		got[0].Key() == got[1].Key() {
 		t.Errorf("%+v", got)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -86,7 +86,7 @@ func droppedSeverity(spec *swarm.ServiceSpec, p state.NodePath) string {
 }
 
 // copylessProblems names the running services that ask for copies, and have no volume with files to copy.
-func copylessProblems(services []swarm.Service, stats ownapi.Stats, now time.Time) (out []Problem) {
+func copylessProblems(services []swarm.Service, stats api.Stats, now time.Time) (out []Problem) {
 	for _, s := range services {
 		policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
 		hasNamed := len(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)) > 0
@@ -191,7 +191,7 @@ func PathsOn(nodeID string, paths []state.NodePath) (out []string) {
 }
 
 // diskProblems names the nodes whose disk fails, and says how to restore their replicated volumes.
-func diskProblems(nodes []swarm.Node, stats ownapi.Stats) (out []Problem) {
+func diskProblems(nodes []swarm.Node, stats api.Stats) (out []Problem) {
 	for _, n := range nodes {
 		err := stats.FailingDisks[n.ID]
 		if err == "" || n.Status.State == swarm.NodeStateDown {
@@ -214,7 +214,7 @@ func diskProblems(nodes []swarm.Node, stats ownapi.Stats) (out []Problem) {
 
 // backupProblems reports failing off-site backups. It also suggests backups to a swarm that replicates volumes, but has
 // only one manager.
-func backupProblems(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []Problem {
+func backupProblems(nodes []swarm.Node, stats api.Stats, now time.Time) []Problem {
 	p := Problem{Kind: KindSwarm, Topic: "backups", Command: "meshswarm backup --help"}
 	managers := slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return n.ManagerStatus == nil })
 	switch b := stats.Backups; {

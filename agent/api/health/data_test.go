@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -76,7 +76,7 @@ func TestKeptVolumeProblems(t *testing.T) {
 }
 
 func TestFailingDisk(t *testing.T) {
-	stats := ownapi.Stats{
+	stats := api.Stats{
 		FailingDisks: map[string]string{"id1": "EIO"},
 		VolumeSets:   []*state.VolumeSet{{Holder: "id1", Volumes: []string{"data"}}},
 	}
@@ -93,14 +93,14 @@ func TestBackupProblems(t *testing.T) {
 	one := manager("a", swarm.ReachabilityReachable)
 	for name, c := range map[string]struct {
 		nodes []swarm.Node
-		stats ownapi.Stats
+		stats api.Stats
 		want  string
 	}{
-		"no copies":      {[]swarm.Node{one}, ownapi.Stats{}, ""},
-		"one manager":    {[]swarm.Node{one}, ownapi.Stats{VolumeSets: copies}, Info},
-		"three managers": {[]swarm.Node{one, one, one}, ownapi.Stats{VolumeSets: copies}, ""},
-		"backups":        {[]swarm.Node{one}, ownapi.Stats{VolumeSets: copies, Backups: &state.BackupStatus{}}, ""},
-		"they fail":      {[]swarm.Node{one}, ownapi.Stats{Backups: &state.BackupStatus{Err: "403"}}, Warning},
+		"no copies":      {[]swarm.Node{one}, api.Stats{}, ""},
+		"one manager":    {[]swarm.Node{one}, api.Stats{VolumeSets: copies}, Info},
+		"three managers": {[]swarm.Node{one, one, one}, api.Stats{VolumeSets: copies}, ""},
+		"backups":        {[]swarm.Node{one}, api.Stats{VolumeSets: copies, Backups: &state.BackupStatus{}}, ""},
+		"they fail":      {[]swarm.Node{one}, api.Stats{Backups: &state.BackupStatus{Err: "403"}}, Warning},
 	} {
 		if got := append(backupProblems(c.nodes, c.stats, now), Problem{})[0]; got.Severity != c.want {
 			t.Errorf("%s: %+v", name, got)
@@ -129,7 +129,7 @@ func TestPublicConflictNamesItsFile(t *testing.T) {
 	s.Spec.Name, s.Spec.TaskTemplate.ContainerSpec = "mqtt", &swarm.ContainerSpec{}
 	conflict := state.DataPath{Kind: state.PathConflict, Path: "/config/passwd", Service: "mqtt"}
 	listed, problems := Public(Swarm{
-		Services: []swarm.Service{s}, Stats: ownapi.Stats{Paths: []state.NodePath{{DataPath: conflict}}},
+		Services: []swarm.Service{s}, Stats: api.Stats{Paths: []state.NodePath{{DataPath: conflict}}},
 	}, time.Now())
 	got := strings.Join(lines(problems), "\n")
 	if !strings.Contains(got, "keeps /config/passwd as a task has left it") || len(listed.Stats.Paths) > 0 {

@@ -7,12 +7,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // deployProblems names the stacks whose last deploy has failed.
-func deployProblems(stats ownapi.Stats) (found []Problem) {
+func deployProblems(stats api.Stats) (found []Problem) {
 	for _, d := range stats.FailedDeploys {
 		found = append(found, failedDeploy(d))
 	}
@@ -21,7 +21,7 @@ func deployProblems(stats ownapi.Stats) (found []Problem) {
 
 // failedDeploy is the problem of a stack whose last deploy has failed. Its topic has the deploy's number, so that each
 // failed deploy causes its own notification.
-func failedDeploy(d ownapi.FailedDeploy) Problem {
+func failedDeploy(d api.FailedDeploy) Problem {
 	text := fmt.Sprintf("has a failed deploy of stack %s (number %d)", d.Stack, d.Number)
 	if d.Service != "" {
 		text += ", because of service " + d.Service
@@ -45,9 +45,9 @@ func failedDeploy(d ownapi.FailedDeploy) Problem {
 
 // wayBack returns the command that undoes a service's paused update, or "" if there is nothing to return to. After a
 // failed deploy, that is a rollback of the whole stack.
-func wayBack(s *swarm.Service, failed []ownapi.FailedDeploy) string {
+func wayBack(s *swarm.Service, failed []api.FailedDeploy) string {
 	stack := s.Spec.Labels[state.LabelStack]
-	i := slices.IndexFunc(failed, func(d ownapi.FailedDeploy) bool { return d.Stack == stack })
+	i := slices.IndexFunc(failed, func(d api.FailedDeploy) bool { return d.Stack == stack })
 	switch {
 	case i >= 0 && failed[i].CanRollBack:
 		return "meshswarm stack rollback " + stack

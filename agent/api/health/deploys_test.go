@@ -6,12 +6,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestFailedDeployNamesTheRemedy(t *testing.T) {
-	for want, d := range map[string]ownapi.FailedDeploy{
+	for want, d := range map[string]api.FailedDeploy{
 		"because of service web: it was undone, and the version before it runs": {Service: "web", Undone: true},
 		"except for db; deploy a corrected version, or see `meshswarm stack rollback --dry-run shop`": {
 			Undone: true, Stayed: []string{"db"},
@@ -20,7 +20,7 @@ func TestFailedDeployNamesTheRemedy(t *testing.T) {
 		"(number 2): deploy a corrected version": {},
 	} {
 		d.Stack, d.Number = "shop", 2
-		found := deployProblems(ownapi.Stats{FailedDeploys: []ownapi.FailedDeploy{d}})
+		found := deployProblems(api.Stats{FailedDeploys: []api.FailedDeploy{d}})
 		if len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
 			t.Errorf("%+v, want a text that ends in %q", found, want)
 		}
@@ -30,12 +30,12 @@ func TestFailedDeployNamesTheRemedy(t *testing.T) {
 func TestWayBack(t *testing.T) {
 	s := &swarm.Service{PreviousSpec: &swarm.ServiceSpec{}}
 	s.Spec.Name, s.Spec.Labels = "shop_web", map[string]string{state.LabelStack: "shop"}
-	for want, d := range map[string]ownapi.FailedDeploy{
+	for want, d := range map[string]api.FailedDeploy{
 		"meshswarm stack rollback shop":       {Stack: "shop", CanRollBack: true},
 		"meshswarm service rollback shop_web": {Stack: "other", CanRollBack: true},
 		"":                                    {Stack: "shop"},
 	} {
-		if got := wayBack(s, []ownapi.FailedDeploy{d}); got != want {
+		if got := wayBack(s, []api.FailedDeploy{d}); got != want {
 			t.Errorf("after %+v: %q, want %q", d, got, want)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state/devices"
 )
 
@@ -35,7 +35,7 @@ func TestDeviceProblems(t *testing.T) {
 		s := swarm.Service{ID: "s", ServiceStatus: &swarm.ServiceStatus{RunningTasks: c.running, DesiredTasks: 1}}
 		s.Spec.Name, s.Spec.Labels = "web", map[string]string{devices.Label: c.label}
 		devices.SetProblems(s.Spec.Labels, []devices.Problem{c.problem})
-		got := strings.Join(lines(problemsOf(nil, []swarm.Service{s}, c.tasks, ownapi.Stats{}, now)), "\n")
+		got := strings.Join(lines(problemsOf(nil, []swarm.Service{s}, c.tasks, api.Stats{}, now)), "\n")
 		if !strings.HasPrefix(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s:\ngot  %s\nwant %s", name, got, c.want)
 		}

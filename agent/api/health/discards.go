@@ -5,11 +5,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // discardProblems reports the volumes of removed stacks that are still on their nodes.
-func discardProblems(nodes []swarm.Node, discards []ownapi.NodeDiscard) (found []Problem) {
+func discardProblems(nodes []swarm.Node, discards []api.NodeDiscard) (found []Problem) {
 	for _, d := range discards {
 		node := nodeWarning(nodes, d.NodeID, "")
 		p := Problem{

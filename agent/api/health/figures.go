@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 )
 
 // refusalProblems finds the services that run, and yet refuse their clients.
-func refusalProblems(services []swarm.Service, traffic []ownapi.Traffic) (found []Problem) {
+func refusalProblems(services []swarm.Service, traffic []api.Traffic) (found []Problem) {
 	names := map[string]string{"": "its published ports"}
 	for _, s := range services {
 		names[s.ID] = s.Spec.Name
@@ -54,24 +54,24 @@ func refusalProblems(services []swarm.Service, traffic []ownapi.Traffic) (found 
 
 // siteHints explain the causes of a site's errors.
 var siteHints = map[string]string{
-	ownapi.CauseAuth: "the service at its auth-url does not answer, or answers with an error: check that it is " +
+	api.CauseAuth: "the service at its auth-url does not answer, or answers with an error: check that it is " +
 		"running",
-	ownapi.CauseHandshake: "the TLS handshake with its tasks fails: if they speak plain HTTP, remove the option tls",
-	ownapi.CauseNoAnswer: "its tasks close the connection without a response: if they speak HTTPS or gRPC, add the " +
+	api.CauseHandshake: "the TLS handshake with its tasks fails: if they speak plain HTTP, remove the option tls",
+	api.CauseNoAnswer: "its tasks close the connection without a response: if they speak HTTPS or gRPC, add the " +
 		"option tls or h2c",
-	ownapi.CauseTimeout: "its tasks take longer than the site's timeout",
-	ownapi.CauseTask:    "its tasks answer with that error",
-	ownapi.CauseUnreachable: "no task has accepted a connection in time: check that the task's node is up, " +
+	api.CauseTimeout: "its tasks take longer than the site's timeout",
+	api.CauseTask:    "its tasks answer with that error",
+	api.CauseUnreachable: "no task has accepted a connection in time: check that the task's node is up, " +
 		"and not overloaded",
 }
 
 // failingSiteProblems finds the services whose sites fail. tasks are by service, and broken has the IDs of the
 // services whose problem with their tasks is an Error.
 func failingSiteProblems(
-	services []swarm.Service, sites []ownapi.SiteStats, tasks map[string][]*swarm.Task, broken map[string]bool,
+	services []swarm.Service, sites []api.SiteStats, tasks map[string][]*swarm.Task, broken map[string]bool,
 	now time.Time,
 ) []Problem {
-	byService := map[string][]ownapi.SiteStats{}
+	byService := map[string][]api.SiteStats{}
 	for _, site := range sites {
 		byService[site.ServiceID] = append(byService[site.ServiceID], site)
 	}
@@ -94,17 +94,17 @@ func failingSiteProblems(
 
 // runningSiteProblem returns the worst problem of the sites of a service that runs, or a problem without a severity.
 // Requests that clients abandon say nothing about a service.
-func runningSiteProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
-	var failing, ofOneClient, early []ownapi.SiteStats
+func runningSiteProblem(s swarm.Service, sites []api.SiteStats) Problem {
+	var failing, ofOneClient, early []api.SiteStats
 	for _, site := range sites {
 		switch {
-		case site.HungTask != "" && site.Cause == ownapi.CauseTimeout:
+		case site.HungTask != "" && site.Cause == api.CauseTimeout:
 			text := fmt.Sprintf("has a task that exceeds the timeout of %s: %.12s has answered none of its latest "+
 				"requests in time. Restart the service if the task is stuck, or else raise the timeout",
 				site.Route, site.HungTask)
 			return Problem{Severity: Warning, Text: text, Command: "meshswarm service logs --tail 50 " + s.Spec.Name}
-		case site.Errors == 0, site.Errors < site.Requests, site.Cause == ownapi.CauseNode:
-		case site.Cause == ownapi.CauseNoTask, site.Cause == ownapi.CauseStarting:
+		case site.Errors == 0, site.Errors < site.Requests, site.Cause == api.CauseNode:
+		case site.Cause == api.CauseNoTask, site.Cause == api.CauseStarting:
 			early = append(early, site)
 		case site.OneClient && dependsOnRequest(site.Cause) && !site.FailsProbe:
 			ofOneClient = append(ofOneClient, site)
@@ -115,7 +115,7 @@ func runningSiteProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 	switch occasional := occasionalProblem(s, sites); {
 	case failing != nil:
 		text, command := explainErrors("fails every request for ", s, failing)
-		if slices.ContainsFunc(failing, func(site ownapi.SiteStats) bool { return !site.OneClient }) {
+		if slices.ContainsFunc(failing, func(site api.SiteStats) bool { return !site.OneClient }) {
 			return Problem{Severity: Error, Text: text, Command: command}
 		}
 		return Problem{Severity: Warning, Text: text, Command: command}
@@ -131,19 +131,19 @@ func runningSiteProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 }
 
 // explainErrors returns the text and the command for a service whose sites fail some requests.
-func explainErrors(beginning string, s swarm.Service, sites []ownapi.SiteStats) (text, command string) {
+func explainErrors(beginning string, s swarm.Service, sites []api.SiteStats) (text, command string) {
 	text = beginning + sites[0].Route + " with a status of 500 or more: " +
 		cmp.Or(siteHints[sites[0].Cause], "check that it listens on the site's port, and not only on localhost")
 	if len(sites) > 1 {
 		text += fmt.Sprintf(" (%d of its sites fail, including %s)", len(sites), sites[1].Route)
 	}
-	if sites[0].Cause == ownapi.CauseAuth {
+	if sites[0].Cause == api.CauseAuth {
 		return text, "meshswarm service ls"
 	}
 	return text, "meshswarm service logs --tail 50 " + s.Spec.Name
 }
 
-func metricsProblems(stats ownapi.Stats) []Problem {
+func metricsProblems(stats api.Stats) []Problem {
 	if stats.MetricsError == "" {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestFailingSites(t *testing.T) {
@@ -25,7 +25,7 @@ func TestFailingSites(t *testing.T) {
 			Services: []swarm.Service{
 				{ID: "s", ServiceStatus: &swarm.ServiceStatus{RunningTasks: c.tasks, DesiredTasks: c.tasks}},
 			},
-			Stats: ownapi.Stats{Sites: []ownapi.SiteStats{
+			Stats: api.Stats{Sites: []api.SiteStats{
 				{Route: "a.test", ServiceID: "s", Requests: 5},
 				{Route: "b.test", ServiceID: "s", Requests: c.requests, Errors: c.errors},
 			}},
@@ -39,16 +39,16 @@ func TestFailingSites(t *testing.T) {
 
 func TestSiteProblemsNameTheCause(t *testing.T) {
 	services := []swarm.Service{{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop"}}}}
-	failing := func(route, cause string) ownapi.SiteStats {
-		return ownapi.SiteStats{Route: route, ServiceID: "s", Requests: 1, Errors: 1, Cause: cause}
+	failing := func(route, cause string) api.SiteStats {
+		return api.SiteStats{Route: route, ServiceID: "s", Requests: 1, Errors: 1, Cause: cause}
 	}
-	for want, sites := range map[string][]ownapi.SiteStats{
-		"a.test with a status of 500 or more: the service at its auth-url": {failing("a.test", ownapi.CauseAuth)},
-		"remove the option tls":        {failing("a.test", ownapi.CauseHandshake)},
+	for want, sites := range map[string][]api.SiteStats{
+		"a.test with a status of 500 or more: the service at its auth-url": {failing("a.test", api.CauseAuth)},
+		"remove the option tls":        {failing("a.test", api.CauseHandshake)},
 		"not only on localhost":        {failing("a.test", "of a later version")},
 		"sites fail, including b.test": {failing("a.test", ""), failing("b.test", "")},
 		"timeout of a.test: t has answered none": {
-			{Route: "a.test", ServiceID: "s", HungTask: "t", Cause: ownapi.CauseTimeout}, failing("b.test", ""),
+			{Route: "a.test", ServiceID: "s", HungTask: "t", Cause: api.CauseTimeout}, failing("b.test", ""),
 		},
 	} {
 		found := failingSiteProblems(services, sites, nil, nil, now)
@@ -60,26 +60,26 @@ func TestSiteProblemsNameTheCause(t *testing.T) {
 
 // TestClientsRaiseNoAlarm: only what does not depend on one client's behaviour is a warning or an error.
 func TestClientsRaiseNoAlarm(t *testing.T) {
-	const timeout, task = ownapi.CauseTimeout, ownapi.CauseTask
+	const timeout, task = api.CauseTimeout, api.CauseTask
 	for name, c := range map[string]struct {
-		site ownapi.SiteStats
+		site api.SiteStats
 		want string
 	}{
-		"abandoned requests":         {ownapi.SiteStats{Abandoned: 1}, ""},
-		"a task without timeouts":    {ownapi.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
-		"a limit of the node":        {ownapi.SiteStats{Errors: 1, Cause: ownapi.CauseNode}, ""},
-		"one client's errors":        {ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
-		"one client's timeouts":      {ownapi.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},
-		"one client that is refused": {ownapi.SiteStats{Errors: 1, OneClient: true}, Warning},
+		"abandoned requests":         {api.SiteStats{Abandoned: 1}, ""},
+		"a task without timeouts":    {api.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
+		"a limit of the node":        {api.SiteStats{Errors: 1, Cause: api.CauseNode}, ""},
+		"one client's errors":        {api.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
+		"one client's timeouts":      {api.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},
+		"one client that is refused": {api.SiteStats{Errors: 1, OneClient: true}, Warning},
 		"the node's probe fails, too": {
-			ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true, FailsProbe: true}, Warning,
+			api.SiteStats{Errors: 1, Cause: task, OneClient: true, FailsProbe: true}, Warning,
 		},
-		"the errors of several":        {ownapi.SiteStats{Errors: 1, Cause: task}, Error},
-		"a task that keeps timing out": {ownapi.SiteStats{HungTask: "t", Cause: timeout}, Warning},
+		"the errors of several":        {api.SiteStats{Errors: 1, Cause: task}, Error},
+		"a task that keeps timing out": {api.SiteStats{HungTask: "t", Cause: timeout}, Warning},
 	} {
 		c.site.Route, c.site.ServiceID, c.site.Requests = "a.test", "s", 1
 		got := ""
-		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []ownapi.SiteStats{c.site}, nil, nil, now) {
+		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []api.SiteStats{c.site}, nil, nil, now) {
 			got += p.Severity
 		}
 		if got != c.want {

@@ -8,13 +8,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // imageProblems reports the images that would be lost with one node.
-func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
+func imageProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 	for _, l := range stats.LoneImages {
 		p := nodeWarning(nodes, l.NodeID, "image "+l.Image)
 		name, _, _ := strings.Cut(l.Image, "@")
@@ -27,7 +27,7 @@ func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 }
 
 // loginProblems reports the services whose image can no longer be pulled.
-func loginProblems(services []swarm.Service, refused []ownapi.RefusedLogin) (found []Problem) {
+func loginProblems(services []swarm.Service, refused []api.RefusedLogin) (found []Problem) {
 	for _, l := range refused {
 		if i := slices.IndexFunc(services, func(s swarm.Service) bool {
 			// A job without a schedule only runs when it is updated, and the command below would run it again.
@@ -54,7 +54,7 @@ const topicRollback = "rollback"
 // do. The old tasks may still run, so no other problem would name the cause for long. rollback is the cause of a
 // completed rollback, and failed are the swarm's failed deploys.
 func withCause(
-	p Problem, s *swarm.Service, rollback reason.Message, tasks []*swarm.Task, failed ...ownapi.FailedDeploy,
+	p Problem, s *swarm.Service, rollback reason.Message, tasks []*swarm.Task, failed ...api.FailedDeploy,
 ) Problem {
 	if s.UpdateStatus == nil {
 		return p

@@ -7,13 +7,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 func TestLoneImage(t *testing.T) {
 	nodes := []swarm.Node{{ID: "n1", Description: swarm.NodeDescription{Hostname: "vm1"}}}
-	stats := ownapi.Stats{LoneImages: []ownapi.LoneImage{{Image: "db:1@sha256:00", NodeID: "n1", Error: "no space"}}}
+	stats := api.Stats{LoneImages: []api.LoneImage{{Image: "db:1@sha256:00", NodeID: "n1", Error: "no space"}}}
 	for _, p := range problemsOf(nodes, nil, nil, stats, time.Now()) {
 		if p.Name == "vm1" && p.Severity == Warning && strings.Contains(p.Text, "only copy of image db:1, ") &&
 			strings.Contains(p.Text, "no space") {
@@ -25,7 +25,7 @@ func TestLoneImage(t *testing.T) {
 
 func TestRefusedLogin(t *testing.T) {
 	services := []swarm.Service{{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "app"}}}}
-	stats := ownapi.Stats{RefusedLogins: []ownapi.RefusedLogin{{ServiceID: "gone"}, {ServiceID: "s", Error: "expired"}}}
+	stats := api.Stats{RefusedLogins: []api.RefusedLogin{{ServiceID: "gone"}, {ServiceID: "s", Error: "expired"}}}
 	for _, p := range problemsOf(nil, services, nil, stats, time.Now()) {
 		if p.Name == "app" && p.Severity == Warning && strings.Contains(p.Text, "(expired)") &&
 			p.Command == "meshswarm service update --with-registry-auth app" {
@@ -37,7 +37,7 @@ func TestRefusedLogin(t *testing.T) {
 
 func TestLoginOfJobIsNotReported(t *testing.T) {
 	job := swarm.Service{ID: "s", Spec: swarm.ServiceSpec{Mode: swarm.ServiceMode{GlobalJob: &swarm.GlobalJob{}}}}
-	if found := loginProblems([]swarm.Service{job}, []ownapi.RefusedLogin{{ServiceID: "s"}}); len(found) > 0 {
+	if found := loginProblems([]swarm.Service{job}, []api.RefusedLogin{{ServiceID: "s"}}); len(found) > 0 {
 		t.Errorf("the remedy would run the job again: %+v", found)
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -23,13 +23,13 @@ func TestNoProblemHidesAnother(t *testing.T) {
 		Tasks: []swarm.Task{
 			task(1, swarm.TaskStateFailed, 1, "exit 1"), stopped, task(3, swarm.TaskStateRunning, 1, "port in use"),
 		},
-		Stats: ownapi.Stats{
+		Stats: api.Stats{
 			MetricsError:   "in use",
-			Nodes:          []ownapi.NodeStats{{ID: "id1", ClockAhead: 600, NoBoot: true}},
-			ClosedWebPorts: []ownapi.ClosedPort{{NodeID: "id1"}},
-			LoneImages:     []ownapi.LoneImage{{NodeID: "id1", Image: "a"}, {NodeID: "id1", Image: "b"}},
-			Webhooks:       []ownapi.Webhook{{Name: "a", Failure: "404"}, {Name: "b", Failure: "404"}},
-			TroubledSites:  []ownapi.Site{{Host: "a.example"}, {Host: "b.example"}},
+			Nodes:          []api.NodeStats{{ID: "id1", ClockAhead: 600, NoBoot: true}},
+			ClosedWebPorts: []api.ClosedPort{{NodeID: "id1"}},
+			LoneImages:     []api.LoneImage{{NodeID: "id1", Image: "a"}, {NodeID: "id1", Image: "b"}},
+			Webhooks:       []api.Webhook{{Name: "a", Failure: "404"}, {Name: "b", Failure: "404"}},
+			TroubledSites:  []api.Site{{Host: "a.example"}, {Host: "b.example"}},
 			VolumeSets: []*state.VolumeSet{{
 				ID: "v", Volumes: []string{"data"}, Holder: "id1", Keepers: []string{"b", "c"}, Problem: "stays",
 				Policy: state.CopyPolicy{Copies: 3, Every: time.Minute}, Status: state.HolderStatus{Fenced: true},
@@ -54,7 +54,7 @@ func TestNoProblemHidesAnother(t *testing.T) {
 
 // TestKeyOutlivesCommand: a certificate's problem is not over because its next attempt has begun.
 func TestKeyOutlivesCommand(t *testing.T) {
-	found := certificateProblems([]ownapi.Site{{Host: "a.example"}, {Host: "a.example", Retry: now}}, now)
+	found := certificateProblems([]api.Site{{Host: "a.example"}, {Host: "a.example", Retry: now}}, now)
 	if found[0].Command == found[1].Command || found[0].Key() != found[1].Key() {
 		t.Errorf("%q", lines(found))
 	}

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // lossProblems reports the changes that a repair has dropped.
-func lossProblems(lost *ownapi.LostChanges) []Problem {
+func lossProblems(lost *api.LostChanges) []Problem {
 	if lost == nil {
 		return nil
 	}

@@ -7,24 +7,24 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // machineUse has the ports of their machines that the tasks of one service were refused, or still use.
 type machineUse struct {
 	service   string
 	stillOpen bool
-	ports     []ownapi.MachinePort
+	ports     []api.MachinePort
 	nodes     []string
 }
 
 // machineProblems finds the services and containers that connect to their own machines without an entry for that.
-func machineProblems(nodes []swarm.Node, services []swarm.Service, stats []ownapi.NodeStats) (found []Problem) {
+func machineProblems(nodes []swarm.Node, services []swarm.Service, stats []api.NodeStats) (found []Problem) {
 	var uses []*machineUse
 	for _, n := range stats {
 		node := nodeWarning(nodes, n.ID, "ports of the machine")
-		var ofContainers []ownapi.MachinePort
+		var ofContainers []api.MachinePort
 
 		for _, p := range n.MachinePorts {
 			if p.Service == "" {
@@ -44,8 +44,8 @@ func machineProblems(nodes []swarm.Node, services []swarm.Service, stats []ownap
 
 		if len(ofContainers) > 0 {
 			node.Text = fmt.Sprintf("has a standalone container that connects to %s of its own machine, which a new "+
-				"container reaches only with `--add-host %s`", ownapi.MachinePortsText(ofContainers),
-				egresslist.MachineHost)
+				"container reaches only with `--add-host %s`", api.MachinePortsText(ofContainers),
+				egress.MachineHost)
 			node.Command = "meshswarm node ps " + nodeWord(nodes, node)
 			found = append(found, node)
 		}
@@ -63,7 +63,7 @@ func machineProblems(nodes []swarm.Node, services []swarm.Service, stats []ownap
 // namesMachine reports whether a service has the remedy already. A node without a new task of it cannot know that.
 func namesMachine(spec *swarm.ServiceSpec) bool {
 	c := spec.TaskTemplate.ContainerSpec
-	return c != nil && slices.Contains(egresslist.HostAddresses(c.Hosts), egresslist.HostGateway)
+	return c != nil && slices.Contains(egress.HostAddresses(c.Hosts), egress.HostGateway)
 }
 
 func (u *machineUse) problem(spec *swarm.ServiceSpec) Problem {
@@ -73,10 +73,10 @@ func (u *machineUse) problem(spec *swarm.ServiceSpec) Problem {
 	if len(nodes) > 3 {
 		where = strings.Join(nodes[:3], ", ") + " and other nodes"
 	}
-	what := ownapi.MachinePortsText(u.ports) + " of its own machine on " + where
+	what := api.MachinePortsText(u.ports) + " of its own machine on " + where
 
 	const isDeployer = false // a deploy tells a deployer that the line needs an admin
-	remedy := ownapi.MachineRemedy(spec, isDeployer)
+	remedy := api.MachineRemedy(spec, isDeployer)
 
 	p := Problem{
 		Severity: Error, Kind: KindService, ID: u.service, Name: spec.Name, Topic: "machine refuses",

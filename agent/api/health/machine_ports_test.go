@@ -6,7 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -22,10 +22,10 @@ func TestMachineProblems(t *testing.T) {
 		{ID: "1", Description: swarm.NodeDescription{Hostname: "one"}},
 		{ID: "2", Description: swarm.NodeDescription{Hostname: "two"}},
 	}
-	database := ownapi.MachinePort{Service: "shop_web", Protocol: "tcp", Port: 5432}
-	stats := []ownapi.NodeStats{
-		{ID: "1", MachinePorts: []ownapi.MachinePort{database, {Protocol: "tcp", Port: 22}}},
-		{ID: "2", MachinePorts: []ownapi.MachinePort{
+	database := api.MachinePort{Service: "shop_web", Protocol: "tcp", Port: 5432}
+	stats := []api.NodeStats{
+		{ID: "1", MachinePorts: []api.MachinePort{database, {Protocol: "tcp", Port: 22}}},
+		{ID: "2", MachinePorts: []api.MachinePort{
 			database,
 			{Service: "lone", Protocol: "udp", Port: 8125, StillOpen: true},
 			{Service: "lone", Protocol: "tcp", Port: 25, StillOpen: true},

@@ -6,13 +6,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // DataOfNode is DataOn and PathsOn together. For a node that is down it suggests neither a drain nor a move, because
 // both read from that node.
-func DataOfNode(n *swarm.Node, stats ownapi.Stats) (out []string) {
+func DataOfNode(n *swarm.Node, stats api.Stats) (out []string) {
 	if n.Status.State != swarm.NodeStateDown {
 		paths := slices.DeleteFunc(slices.Clone(stats.Paths), func(p state.NodePath) bool { // DataOn has those
 			return slices.ContainsFunc(stats.VolumeSets,

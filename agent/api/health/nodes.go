@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -99,7 +99,7 @@ func nodeWarning(nodes []swarm.Node, id, topic string) Problem {
 }
 
 // clockProblems finds the nodes whose clocks differ from that of the manager which answers.
-func clockProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem) {
+func clockProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) {
 	for _, n := range stats {
 		if n.ClockAhead == 0 {
 			continue

@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -17,7 +17,7 @@ func TestWrongClock(t *testing.T) {
 		Status: swarm.NodeStatus{State: swarm.NodeStateReady},
 	}}
 	for ahead, want := range map[float64]string{0: "", 600: "10 minutes ahead of", -1800: "30 minutes behind"} {
-		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", ClockAhead: ahead}}}
+		stats := api.Stats{Nodes: []api.NodeStats{{ID: "n1", ClockAhead: ahead}}}
 		got := problemsOf(nodes, nil, nil, stats, time.Now())
 		if (len(got) == 0) != (want == "") ||
 			(want != "" && (got[0].Name != "vm1" || !strings.Contains(got[0].Text, want))) {
@@ -39,7 +39,7 @@ func TestNodeThatCanStartNoContainer(t *testing.T) {
 			Description: swarm.NodeDescription{Hostname: "vm1"},
 			Status:      swarm.NodeStatus{State: swarm.NodeStateDisconnected, Message: state.NoStart + ": noexec"},
 		}}
-		if got := lines(problemsOf(nodes, nil, nil, ownapi.Stats{}, time.Now())); len(got) != 1 || got[0] != want {
+		if got := lines(problemsOf(nodes, nil, nil, api.Stats{}, time.Now())); len(got) != 1 || got[0] != want {
 			t.Errorf("%s: %q, want %q", availability, got, want)
 		}
 	}

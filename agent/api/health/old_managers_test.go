@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestLeaderlessNamesOldManagers(t *testing.T) {
-	managers := []ownapi.ManagerProbe{{ID: "a", Answers: true}, {ID: "b"}, {ID: "c"}}
+	managers := []api.ManagerProbe{{ID: "a", Answers: true}, {ID: "b"}, {ID: "c"}}
 	if found := Leaderless(managers); len(found) != 1 {
 		t.Errorf("with managers that are down: %+v, want only the missing leader", found)
 	}

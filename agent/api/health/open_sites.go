@@ -1,9 +1,9 @@
 package health
 
-import ownapi "github.com/meshswarm/meshswarm/agent/api"
+import "github.com/meshswarm/meshswarm/agent/api"
 
 // openSiteProblems reports the sites that an upgrade has left open, so as not to cut off their clients.
-func openSiteProblems(sites []ownapi.Site) (found []Problem) {
+func openSiteProblems(sites []api.Site) (found []Problem) {
 	for _, s := range sites {
 		found = append(found, Problem{
 			Severity: Error, Kind: KindSite, ID: s.URL, Name: s.Route, Text: OneLine(s.OpenProblem),

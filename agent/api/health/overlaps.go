@@ -1,11 +1,11 @@
 package health
 
 import (
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // overlapProblems reports the swarm's subnets that overlap a node's routes, and so hide outside machines from tasks.
-func overlapProblems(stats ownapi.Stats) (found []Problem) {
+func overlapProblems(stats api.Stats) (found []Problem) {
 	for _, o := range stats.Overlaps {
 		severity := Warning
 		if o.Network == "" && o.Hidden == "" { // tasks reach all machines there

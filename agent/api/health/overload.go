@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -24,7 +24,7 @@ const (
 const ElectionRemedy = "give the managers faster disks or more processor time, and check the network between them"
 
 // overloadProblems finds starved nodes, managers with slow disks, and repeated elections.
-func overloadProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem) {
+func overloadProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) {
 	isManager := map[string]bool{}
 	for _, n := range nodes {
 		isManager[n.ID] = n.ManagerStatus != nil
@@ -52,7 +52,7 @@ func overloadProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Pro
 }
 
 // paceProblems returns the problems of a node that does not keep up, without their names and commands.
-func paceProblems(id string, pace ownapi.Pace) (found []Problem) {
+func paceProblems(id string, pace api.Pace) (found []Problem) {
 	add := func(topic, text string) {
 		found = append(found, Problem{Severity: Warning, Kind: KindNode, ID: id, Topic: topic, Text: text})
 	}
@@ -69,9 +69,9 @@ func paceProblems(id string, pace ownapi.Pace) (found []Problem) {
 }
 
 // MajorityRuns reports whether enough managers answer to elect a leader.
-func MajorityRuns(managers []ownapi.ManagerProbe) bool { return answering(managers) > len(managers)/2 }
+func MajorityRuns(managers []api.ManagerProbe) bool { return answering(managers) > len(managers)/2 }
 
-func answering(managers []ownapi.ManagerProbe) (count int) {
+func answering(managers []api.ManagerProbe) (count int) {
 	for _, m := range managers {
 		if m.Answers {
 			count++
@@ -84,7 +84,7 @@ func answering(managers []ownapi.ManagerProbe) (count int) {
 const OldManagersRemedy = "run `meshswarm down` there, and start them with this version"
 
 // OldManagers describes the managers that are too old to vote, or returns "" if there are none.
-func OldManagers(managers []ownapi.ManagerProbe) string {
+func OldManagers(managers []api.ManagerProbe) string {
 	var addrs []string
 	for _, m := range managers {
 		if m.OldAt != "" {
@@ -100,7 +100,7 @@ func OldManagers(managers []ownapi.ManagerProbe) string {
 
 // Leaderless returns NoLeader with its cause, followed by the managers' own problems. managers is empty if they could
 // not be asked.
-func Leaderless(managers []ownapi.ManagerProbe) []Problem {
+func Leaderless(managers []api.ManagerProbe) []Problem {
 	leader := NoLeader()
 	switch {
 	case MajorityRuns(managers):

@@ -8,11 +8,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestOverload(t *testing.T) {
-	type paces = [4]ownapi.Pace // of three managers and a worker
+	type paces = [4]api.Pace // of three managers and a worker
 	for name, c := range map[string]struct {
 		paces paces
 		want  string
@@ -32,7 +32,7 @@ func TestOverload(t *testing.T) {
 				n.ManagerStatus = &swarm.ManagerStatus{Reachability: swarm.ReachabilityReachable}
 			}
 			s.Nodes = append(s.Nodes, n)
-			s.Stats.Nodes = append(s.Stats.Nodes, ownapi.NodeStats{ID: n.ID, Reporting: true, Pace: pace})
+			s.Stats.Nodes = append(s.Stats.Nodes, api.NodeStats{ID: n.ID, Reporting: true, Pace: pace})
 		}
 		listed, _ := Public(s, time.Now())
 		got := ""

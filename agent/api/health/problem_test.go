@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -68,7 +68,7 @@ func TestNodes(t *testing.T) {
 			[]swarm.Node{node("x; reboot", swarm.NodeStateDown, "a\x1b[2J\nb\u202e")},
 			[]string{"error node x; reboot is down: a [2J b | meshswarm node inspect --pretty id1"}},
 	} {
-		if diff := cmp.Diff(tc.want, lines(problemsOf(tc.nodes, nil, nil, ownapi.Stats{}, now))); diff != "" {
+		if diff := cmp.Diff(tc.want, lines(problemsOf(tc.nodes, nil, nil, api.Stats{}, now))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -142,7 +142,7 @@ func TestServices(t *testing.T) {
 		if tc.want != "" {
 			want = []string{tc.want}
 		}
-		found := problemsOf(nil, []swarm.Service{s}, tc.tasks, ownapi.Stats{}, now)
+		found := problemsOf(nil, []swarm.Service{s}, tc.tasks, api.Stats{}, now)
 		if diff := cmp.Diff(want, lines(found)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
@@ -159,18 +159,18 @@ func TestFigures(t *testing.T) {
 		}
 		services = append(services, s)
 	}
-	pair := func(from, to string, refusals float64) ownapi.Traffic {
-		return ownapi.Traffic{From: from, To: to, TCPStats: ownapi.TCPStats{Connections: 100, Refusals: refusals}}
+	pair := func(from, to string, refusals float64) api.Traffic {
+		return api.Traffic{From: from, To: to, TCPStats: api.TCPStats{Connections: 100, Refusals: refusals}}
 	}
 	const advice = ": check that it listens on the port that they use | meshswarm service logs --tail 50 db"
-	for want, stats := range map[string]ownapi.Stats{
-		"[]": {Traffic: []ownapi.Traffic{
+	for want, stats := range map[string]api.Stats{
+		"[]": {Traffic: []api.Traffic{
 			pair("a-id", "db-id", 5), pair("a-id", "off-id", 100), pair("gone", "db-id", 100), {To: "db-id"},
 		}},
 		"[warning service db refuses connections from a, its published ports" + advice + "]": {
-			Traffic: []ownapi.Traffic{pair("", "db-id", 6), pair("a-id", "db-id", 100), pair("b-id", "db-id", 0)},
+			Traffic: []api.Traffic{pair("", "db-id", 6), pair("a-id", "db-id", 100), pair("b-id", "db-id", 0)},
 		},
-		"[warning service db refuses connections from a, b, c and others" + advice + "]": {Traffic: []ownapi.Traffic{
+		"[warning service db refuses connections from a, b, c and others" + advice + "]": {Traffic: []api.Traffic{
 			pair("db-id", "db-id", 9), pair("c-id", "db-id", 9), pair("b-id", "db-id", 9), pair("a-id", "db-id", 9),
 		}},
 		"[warning swarm  cannot collect metrics on this manager: in use | meshswarm node logs " +
@@ -184,7 +184,7 @@ func TestFigures(t *testing.T) {
 
 // problemsOf returns the problems of a Swarm that has only these parts.
 func problemsOf(
-	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats ownapi.Stats, now time.Time,
+	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats api.Stats, now time.Time,
 ) []Problem {
 	return Swarm{Nodes: nodes, Services: services, Tasks: tasks, Stats: stats}.Problems(now)
 }

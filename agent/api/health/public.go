@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -23,7 +23,7 @@ func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 		Stats:    allowlist.Copy(allowlist.Stats, s.Stats),
 	}
 	for i, n := range listed.Stats.Nodes {
-		listed.Stats.Nodes[i].Disks = ownapi.DisksWithoutPaths(n.Disks)
+		listed.Stats.Nodes[i].Disks = api.DisksWithoutPaths(n.Disks)
 	}
 	type identity struct{ key, severity string }
 	worded := map[identity][]Problem{}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -17,8 +17,8 @@ func TestPublicSiteProblems(t *testing.T) {
 	problem := reason.Sprintf("it leads to %s: "+advice, reason.Private("hush.test"))
 	var records state.HostRecords
 	records.SetProblem(problem, reason.Public(command))
-	stats := ownapi.Stats{
-		TroubledSites:   []ownapi.Site{{Host: "a.test", Problem: problem.String(), Reasons: reason.TableOf(problem)}},
+	stats := api.Stats{
+		TroubledSites:   []api.Site{{Host: "a.test", Problem: problem.String(), Reasons: reason.TableOf(problem)}},
 		TroubledRecords: map[string]state.HostRecords{"a.test": records},
 	}
 	whole, _ := json.Marshal(stats)
@@ -26,14 +26,14 @@ func TestPublicSiteProblems(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var reduced ownapi.Stats
+	var reduced api.Stats
 	if err := json.Unmarshal(answer, &reduced); err != nil {
 		t.Fatal(err)
 	}
 
 	const want = "it leads to …: " + advice + " " + reason.Hidden
 	digest, _, _ := strings.Cut(string(reason.TableOf(problem)), ",")
-	for name, got := range map[string]ownapi.Stats{
+	for name, got := range map[string]api.Stats{
 		"Reduce": reduced,
 		"Copy":   allowlist.Copy(allowlist.Stats, stats),
 		"both":   allowlist.Copy(allowlist.Stats, reduced),

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -33,7 +33,7 @@ func TestPublic(t *testing.T) {
 			s.Stats.FailingDisks = map[string]string{"n": "write /hunter2: input/output error"}
 		},
 		"has 0B of 1KiB left on the disk with the node's data": func(s *Swarm) {
-			s.Stats.Nodes = []ownapi.NodeStats{{ID: "n", Disks: []ownapi.Disk{{Path: "/hunter2", Size: 1024}}}}
+			s.Stats.Nodes = []api.NodeStats{{ID: "n", Disks: []api.Disk{{Path: "/hunter2", Size: 1024}}}}
 		},
 		"has set aside a damaged record " + reason.Hidden: func(s *Swarm) {
 			s.Nodes[0].Description.Engine.Labels = map[string]string{

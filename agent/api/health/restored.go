@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -29,7 +29,7 @@ func StoreMayBeNewer(s *state.VolumeSet, nodes []swarm.Node) bool {
 }
 
 // withUnheard returns the nodes of a swarm that was restored at a time, if that is not zero. The backup's nodes get the
-// state "unknown" until they are down: the first one to report would have ended ownapi.Stats.Restored.
+// state "unknown" until they are down: the first one to report would have ended api.Stats.Restored.
 func withUnheard(nodes []swarm.Node, restored time.Time) []swarm.Node {
 	nodes = slices.Clone(nodes)
 	for i, n := range nodes {
@@ -50,7 +50,7 @@ func advisesTakeOver(reasons reason.Table, err string) bool {
 
 // withoutFollowedAdvice removes the advice to take the stores over, once that is done. It stays in the swarm's state
 // until the next upload has ended.
-func withoutFollowedAdvice(stats ownapi.Stats) ownapi.Stats {
+func withoutFollowedAdvice(stats api.Stats) api.Stats {
 	if !stats.StoresWritable {
 		return stats
 	}
@@ -76,7 +76,7 @@ func isAboutOwner(reasons reason.Table, err string) bool {
 }
 
 // ownerProblems reports a swarm that has not taken its predecessor's place yet, or has lost its own to another.
-func ownerProblems(stats ownapi.Stats) []Problem {
+func ownerProblems(stats api.Stats) []Problem {
 	var codes []reason.Code
 	if b := stats.Backups; b != nil {
 		codes = append(codes, b.Reasons.Of(b.Err).Code)

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -33,7 +33,7 @@ func restoredSwarm(old swarm.NodeState) Swarm {
 			named("new", swarm.NodeRoleManager, swarm.NodeStateReady, restored),
 			named("old", swarm.NodeRoleWorker, old, now.Add(-24*time.Hour)),
 		},
-		Stats: ownapi.Stats{Restored: restored, Backups: &state.BackupStatus{}, VolumeSets: []*state.VolumeSet{set}},
+		Stats: api.Stats{Restored: restored, Backups: &state.BackupStatus{}, VolumeSets: []*state.VolumeSet{set}},
 	}
 }
 
@@ -89,7 +89,7 @@ func TestUnheardNode(t *testing.T) {
 	s.Services[0].Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
 	s.Tasks = []swarm.Task{{NodeID: "old", Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}}
 	read := func() Swarm {
-		read, err := Read(t.Context(), fixedLists{s}, ownapi.Client{}, &s.Stats)
+		read, err := Read(t.Context(), fixedLists{s}, api.Client{}, &s.Stats)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -91,7 +91,7 @@ func TestPresentReason(t *testing.T) {
 			RunningTasks: tc.running, DesiredTasks: tc.desired, CompletedTasks: 1 - tc.running,
 		}}
 		s.Spec.Name = "web"
-		got := strings.Join(lines(problemsOf(nil, []swarm.Service{s}, tc.tasks, ownapi.Stats{}, now)), "\n")
+		got := strings.Join(lines(problemsOf(nil, []swarm.Service{s}, tc.tasks, api.Stats{}, now)), "\n")
 		if !strings.HasPrefix(got, tc.want) || (tc.want == "" && got != "") {
 			t.Errorf("%s:\ngot  %s\nwant %s", name, got, tc.want)
 		}

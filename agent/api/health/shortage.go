@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-units"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // limit is a threshold for what is left of a resource. It applies below both the share and the amount, so that neither
@@ -40,7 +40,7 @@ func shortage(limits []limit, free, total uint64) string {
 func size(bytes uint64) string { return units.BytesSize(float64(bytes)) }
 
 // shortageProblems finds the nodes that are running out of disk space, inodes or memory, or cannot write.
-func shortageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
+func shortageProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 	for _, n := range stats.Nodes {
 		add := func(severity, topic, command, text string) {
 			if severity == "" {

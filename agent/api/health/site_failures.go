@@ -8,12 +8,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// occasionalFrom is the number of gateway errors within ownapi.FailureWindow that counts as a problem.
+// occasionalFrom is the number of gateway errors within api.FailureWindow that counts as a problem.
 const occasionalFrom = 3
 
 // updateGap is how long a site may be without a task in a stop-first update before it counts as down.
@@ -21,11 +21,11 @@ const updateGap = 30 * time.Second
 
 // occasionalHints explain gateway errors of a site that otherwise works. siteHints has the other causes.
 var occasionalHints = map[string]string{
-	ownapi.CauseRefused: "a task has refused connections: check whether its server restarts or is overloaded",
-	ownapi.CauseNoAnswer: "a task has closed the connection without a response: look for crashes and for workers " +
+	api.CauseRefused: "a task has refused connections: check whether its server restarts or is overloaded",
+	api.CauseNoAnswer: "a task has closed the connection without a response: look for crashes and for workers " +
 		"that time out in its logs",
-	ownapi.CauseTimeout: "a task has taken longer than the site's timeout: speed up those pages, or raise the timeout",
-	ownapi.CauseTask:    "a task has answered with that error itself: check the service that it forwards to",
+	api.CauseTimeout: "a task has taken longer than the site's timeout: speed up those pages, or raise the timeout",
+	api.CauseTask:    "a task has answered with that error itself: check the service that it forwards to",
 }
 
 // failedRequests returns the command that lists the failed requests of a service.
@@ -33,17 +33,17 @@ func failedRequests(s swarm.Service) string {
 	return "meshswarm web logs --status 5xx --since 1h " + s.Spec.Name
 }
 
-func isRecent(f ownapi.RecentFailures) bool { return f.Count > 0 && f.Age < recent.Seconds() }
+func isRecent(f api.RecentFailures) bool { return f.Count > 0 && f.Age < recent.Seconds() }
 
 // dependsOnRequest reports whether a client's choice of request can produce errors with this cause.
 func dependsOnRequest(cause string) bool {
-	return cause != "" && cause != ownapi.CauseRefused && cause != ownapi.CauseUnreachable
+	return cause != "" && cause != api.CauseRefused && cause != api.CauseUnreachable
 }
 
 // occasionalProblem is about the site of a service that has had the most gateway errors. The problem has no severity
 // if there are too few, or if they have ended.
-func occasionalProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
-	var worst ownapi.SiteStats
+func occasionalProblem(s swarm.Service, sites []api.SiteStats) Problem {
+	var worst api.SiteStats
 	for _, site := range sites {
 		if isRecent(site.GatewayErrors) && site.GatewayErrors.Count > worst.GatewayErrors.Count {
 			worst = site
@@ -66,9 +66,9 @@ func occasionalProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 }
 
 // startingProblem is about a site whose latest requests have all arrived before its tasks were ready.
-func startingProblem(s swarm.Service, site ownapi.SiteStats) Problem {
+func startingProblem(s swarm.Service, site api.SiteStats) Problem {
 	text := "had no task for " + site.Route + " yet when its latest requests arrived"
-	if site.Cause == ownapi.CauseStarting {
+	if site.Cause == api.CauseStarting {
 		text = "does not accept connections on the port of " + site.Route + " yet: its tasks have only just started"
 	}
 	return Problem{Severity: Info, Text: text, Command: "meshswarm service logs --tail 50 " + s.Spec.Name}
@@ -76,8 +76,8 @@ func startingProblem(s swarm.Service, site ownapi.SiteStats) Problem {
 
 // tasklessProblem is about the sites of a service without a running task. The problem has no severity if the service
 // is stopped, or if it is scaled to 0 and nobody visits it. next is the task that is starting, or nil.
-func tasklessProblem(s swarm.Service, sites []ownapi.SiteStats, next *swarm.Task) Problem {
-	var worst *ownapi.SiteStats
+func tasklessProblem(s swarm.Service, sites []api.SiteStats, next *swarm.Task) Problem {
+	var worst *api.SiteStats
 	for i, site := range sites {
 		if site.NeedsTask && (worst == nil || site.WithoutTask.Count > worst.WithoutTask.Count) {
 			worst = &sites[i]

@@ -8,13 +8,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 func TestSiteFailures(t *testing.T) {
-	type stats = ownapi.SiteStats
-	type failures = ownapi.RecentFailures
+	type stats = api.SiteStats
+	type failures = api.RecentFailures
 	for name, c := range map[string]struct {
 		running, replicas uint64
 		starting          bool
@@ -22,33 +22,33 @@ func TestSiteFailures(t *testing.T) {
 		severity, text    string
 	}{
 		"occasional errors": {
-			running: 1, replicas: 1, site: stats{GatewayErrors: failures{Count: 3, Cause: ownapi.CauseNoAnswer}},
+			running: 1, replicas: 1, site: stats{GatewayErrors: failures{Count: 3, Cause: api.CauseNoAnswer}},
 			severity: Warning, text: "3 requests for a.test with status 502 or 504 in the last hour: a task has closed",
 		},
 		"occasional errors of one client": {
 			running: 1, replicas: 1, severity: Info, text: "all from one client",
-			site: stats{GatewayErrors: failures{Count: 3, Cause: ownapi.CauseTimeout, OneClient: true}},
+			site: stats{GatewayErrors: failures{Count: 3, Cause: api.CauseTimeout, OneClient: true}},
 		},
 		"occasional refusals of one client": {
 			running: 1, replicas: 1, severity: Warning, text: "restarts or is overloaded",
-			site: stats{GatewayErrors: failures{Count: 3, Cause: ownapi.CauseRefused, OneClient: true}},
+			site: stats{GatewayErrors: failures{Count: 3, Cause: api.CauseRefused, OneClient: true}},
 		},
 		"too few errors":         {running: 1, replicas: 1, site: stats{GatewayErrors: failures{Count: 2}}},
 		"errors that have ended": {running: 1, replicas: 1, site: stats{GatewayErrors: failures{Count: 9, Age: 601}}},
 		"requests before the first task": {
-			running: 1, replicas: 1, site: stats{Requests: 1, Errors: 1, Cause: ownapi.CauseNoTask},
+			running: 1, replicas: 1, site: stats{Requests: 1, Errors: 1, Cause: api.CauseNoTask},
 			severity: Info, text: "had no task for a.test yet",
 		},
 		"requests before the task listens": {
-			running: 1, replicas: 1, site: stats{Requests: 1, Errors: 1, Cause: ownapi.CauseStarting},
+			running: 1, replicas: 1, site: stats{Requests: 1, Errors: 1, Cause: api.CauseStarting},
 			severity: Info, text: "only just started",
 		},
 		"a node that is still away": {
 			running: 1, replicas: 1, severity: Warning, text: "the task's node is up",
-			site: stats{Requests: 1, Errors: 1, Cause: ownapi.CauseUnreachable, OneClient: true},
+			site: stats{Requests: 1, Errors: 1, Cause: api.CauseUnreachable, OneClient: true},
 		},
 		"every request of several clients": {
-			running: 1, replicas: 1, site: stats{Requests: 1, Errors: 1, Cause: ownapi.CauseTask},
+			running: 1, replicas: 1, site: stats{Requests: 1, Errors: 1, Cause: api.CauseTask},
 			severity: Error, text: "fails every request",
 		},
 		"no task": {
@@ -67,7 +67,7 @@ func TestSiteFailures(t *testing.T) {
 			status := swarm.ServiceStatus{RunningTasks: c.running, DesiredTasks: c.replicas}
 			all := Swarm{
 				Services: []swarm.Service{{ID: "s", ServiceStatus: &status}},
-				Stats:    ownapi.Stats{Sites: []stats{c.site}},
+				Stats:    api.Stats{Sites: []stats{c.site}},
 			}
 			all.Services[0].Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: &c.replicas}
 			if c.starting {
@@ -123,7 +123,7 @@ func TestSiteWithoutTask(t *testing.T) {
 	} {
 		all := Swarm{
 			Services: []swarm.Service{{ID: "s", ServiceStatus: &swarm.ServiceStatus{DesiredTasks: 1}}}, Tasks: c.tasks,
-			Stats: ownapi.Stats{Sites: []ownapi.SiteStats{{Route: "a.test", ServiceID: "s", NeedsTask: true}}},
+			Stats: api.Stats{Sites: []api.SiteStats{{Route: "a.test", ServiceID: "s", NeedsTask: true}}},
 		}
 		_, public := Public(all, now)
 		for _, found := range [][]Problem{all.Problems(now), public} {

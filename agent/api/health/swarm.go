@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -19,7 +19,7 @@ type Swarm struct {
 	// Runs has the scheduled jobs, by ID.
 	Runs map[string]state.Runs
 	// Stats may be empty.
-	Stats ownapi.Stats
+	Stats api.Stats
 }
 
 // Lists are the calls of Docker's client that Read makes.
@@ -30,7 +30,7 @@ type Lists interface {
 }
 
 // Read asks a manager for a Swarm. A caller that has recent statistics passes them, any other nil.
-func Read(ctx context.Context, lists Lists, manager ownapi.Client, stats *ownapi.Stats) (s Swarm, err error) {
+func Read(ctx context.Context, lists Lists, manager api.Client, stats *api.Stats) (s Swarm, err error) {
 	if s.Nodes, err = lists.NodeList(ctx, swarm.NodeListOptions{}); err != nil {
 		return s, err
 	}

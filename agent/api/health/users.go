@@ -7,11 +7,11 @@ import (
 
 	"github.com/docker/go-units"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // expiryProblems reports the access files that are about to stop working, or just have.
-func expiryProblems(users []ownapi.ExpiringUser, now time.Time) (found []Problem) {
+func expiryProblems(users []api.ExpiringUser, now time.Time) (found []Problem) {
 	for _, u := range users {
 		p := Problem{
 			Severity: Warning, Kind: KindSwarm, Topic: "user " + u.Name,

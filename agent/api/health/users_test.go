@@ -7,17 +7,17 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestExpiryProblems(t *testing.T) {
-	for want, user := range map[string]ownapi.ExpiringUser{
+	for want, user := range map[string]api.ExpiringUser{
 		"warning ends the access of ci in 3 days":   {Expires: now.Add(72 * time.Hour)},
 		"warning ended the access of ci 3 days ago": {Expires: now.Add(-72 * time.Hour)},
 		"info ends the access of ci in 2 hours":     {Expires: now.Add(2 * time.Hour), Brief: true},
 	} {
 		user.Name = "ci"
-		_, found := Public(Swarm{Stats: ownapi.Stats{ExpiringUsers: []ownapi.ExpiringUser{user}}}, now)
+		_, found := Public(Swarm{Stats: api.Stats{ExpiringUsers: []api.ExpiringUser{user}}}, now)
 		if len(found) != 1 || !strings.HasPrefix(found[0].Severity+" "+found[0].Text, want) {
 			t.Errorf("%+v, want %s", found, want)
 		}
@@ -33,7 +33,7 @@ func TestDiscardProblems(t *testing.T) {
 		{swarm.NodeStateReady, "in use", "warning was removed with its stack, but node n cannot delete it: in use"},
 	} {
 		nodes := []swarm.Node{{ID: "n", Status: swarm.NodeStatus{State: tt.state}}}
-		p := discardProblems(nodes, []ownapi.NodeDiscard{{NodeID: "n", Name: "db", Err: tt.err}})[0]
+		p := discardProblems(nodes, []api.NodeDiscard{{NodeID: "n", Name: "db", Err: tt.err}})[0]
 		if got := p.Severity + " " + p.Text; got != tt.want {
 			t.Errorf("%q, want %q", got, tt.want)
 		}

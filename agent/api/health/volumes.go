@@ -8,14 +8,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // volumeProblems reports the volumes of single-task services that exist on several nodes, each with its own files, so
 // that the task could get the wrong one.
-func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.Stats) (out []Problem) {
+func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats api.Stats) (out []Problem) {
 	uses := stats.Volumes
 	names := map[string]string{}
 	for _, n := range nodes {
@@ -96,7 +96,7 @@ func vanishedProblem(s *swarm.Service, t *swarm.Task) Problem {
 }
 
 // DataOn returns a sentence for each volume whose data is on a node and no other: which services use it, and what they
-// do without the node. uses and sets are those of ownapi.Stats.
+// do without the node. uses and sets are those of api.Stats.
 func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet) (out []string) {
 	var replicated []string
 	for _, s := range sets {

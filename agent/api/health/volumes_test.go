@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -43,7 +43,7 @@ func TestVolumeProblems(t *testing.T) {
 			"warning has duplicate volumes named pg on n1, n2, each with its own files" + remove},
 	} {
 		got := ""
-		for _, p := range volumeProblems(nil, services, ownapi.Stats{Volumes: tt.uses}) {
+		for _, p := range volumeProblems(nil, services, api.Stats{Volumes: tt.uses}) {
 			got += p.Severity + " " + p.Text
 		}
 		if got != tt.want {

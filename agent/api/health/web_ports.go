@@ -6,14 +6,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // webPortProblems has one problem for each node that cannot open a port for sites.
-func webPortProblems(nodes []swarm.Node, closed []ownapi.ClosedPort) (found []Problem) {
+func webPortProblems(nodes []swarm.Node, closed []api.ClosedPort) (found []Problem) {
 	for _, n := range nodes {
-		i := slices.IndexFunc(closed, func(c ownapi.ClosedPort) bool { return c.NodeID == n.ID })
+		i := slices.IndexFunc(closed, func(c api.ClosedPort) bool { return c.NodeID == n.ID })
 		if i < 0 {
 			continue
 		}
@@ -35,7 +35,7 @@ func webPortProblems(nodes []swarm.Node, closed []ownapi.ClosedPort) (found []Pr
 }
 
 // balancerProblems has one problem for each node that refuses a load balancer.
-func balancerProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem) {
+func balancerProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) {
 	for _, n := range stats {
 		if n.RefusedBalancer != "" {
 			p := nodeWarning(nodes, n.ID, "load balancer")
@@ -50,7 +50,7 @@ func balancerProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Pro
 
 // limitedProxyProblems has a hint for each service whose rate limit may take a proxy for one client. It is no warning,
 // and names no address to trust, because any client can send the header.
-func limitedProxyProblems(services []swarm.Service, sites []ownapi.SiteStats) (found []Problem) {
+func limitedProxyProblems(services []swarm.Service, sites []api.SiteStats) (found []Problem) {
 	routes := map[string]string{}
 	for _, site := range slices.Backward(sites) {
 		if site.LimitsProxy {

@@ -1,6 +1,6 @@
 package health
 
-import ownapi "github.com/meshswarm/meshswarm/agent/api"
+import "github.com/meshswarm/meshswarm/agent/api"
 
 // FailingWebhook is the problem of a webhook that keeps failing.
 func FailingWebhook(name, why string) Problem {
@@ -10,7 +10,7 @@ func FailingWebhook(name, why string) Problem {
 	}
 }
 
-func webhookProblems(stats ownapi.Stats) (found []Problem) {
+func webhookProblems(stats api.Stats) (found []Problem) {
 	for _, w := range stats.Webhooks {
 		if w.Failure != "" {
 			found = append(found, FailingWebhook(w.Name, w.Failure))

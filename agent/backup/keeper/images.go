@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
-	storewait "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -68,7 +67,7 @@ type uploader struct {
 }
 
 func (u *uploader) run(ctx context.Context) {
-	for now := range storewait.TicksWhile(ctx, u.Cluster.Store(), tick, hasBackups) {
+	for now := range state.TicksWhile(ctx, u.Cluster.Store(), tick, hasBackups) {
 		u.step(ctx, now)
 	}
 }

@@ -18,7 +18,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
-	storewait "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -62,7 +61,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	var uploading sync.WaitGroup
 	defer uploading.Wait()
 	uploading.Go(func() { (&uploader{Keeper: k}).run(ctx) })
-	for now := range storewait.TicksWhile(ctx, k.Cluster.Store(), tick, hasBackups) {
+	for now := range state.TicksWhile(ctx, k.Cluster.Store(), tick, hasBackups) {
 		k.step(ctx, now)
 	}
 }

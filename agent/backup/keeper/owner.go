@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -30,7 +30,7 @@ func openOwnStore(ctx context.Context, v state.View) (*snapshot.OffSite, error) 
 	}
 
 	// A predecessor's backup is no obstacle: the next one takes its place as the newest.
-	if err := rehearsal.CheckNewest(ctx, store, v); err != nil && !errors.Is(err, snapshot.ErrForeignBackup) {
+	if err := verify.CheckNewest(ctx, store, v); err != nil && !errors.Is(err, snapshot.ErrForeignBackup) {
 		return nil, err
 	}
 	return store, nil
@@ -46,7 +46,7 @@ func (k *Keeper) checkOwner(ctx context.Context, v state.View, now time.Time) {
 	b := v.Cluster().Backups
 	store, err := snapshot.ParseOffSite(b.Store)
 	if err == nil {
-		err = rehearsal.CheckNewest(ctx, store, v)
+		err = verify.CheckNewest(ctx, store, v)
 	}
 
 	status := state.BackupStatus{Last: b.Last}

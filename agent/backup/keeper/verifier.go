@@ -13,9 +13,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -41,9 +41,9 @@ var ErrNoBackups = apierr.Conflict("the swarm has no off-site backups: set them 
 // Verifier rehearses recoveries on the leader, with the keys that it has for writing the backups. Its exported fields
 // must be set.
 type Verifier struct {
-	// Start is rehearsal.Config.Start on a node.
-	Start func(ctx context.Context, node string, d rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome
-	// ImageGaps is rehearsal.Config.ImageGaps.
+	// Start is verify.Config.Start on a node.
+	Start func(ctx context.Context, node string, d verify.Database, fill verify.Fill) verify.Outcome
+	// ImageGaps is verify.Config.ImageGaps.
 	ImageGaps func(state.View) []state.BackupGap
 	Logger    *slog.Logger
 
@@ -77,13 +77,13 @@ func isDue(c *state.Cluster, now time.Time) bool {
 }
 
 // Verify rehearses a recovery, and records the outcome. It gives up when the manager no longer leads.
-func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string)) (ownapi.Rehearsal, error) {
+func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string)) (api.Rehearsal, error) {
 	live := c.Store().View()
 	if live.Cluster() == nil || live.Cluster().Backups == nil {
-		return ownapi.Rehearsal{}, ErrNoBackups
+		return api.Rehearsal{}, ErrNoBackups
 	}
 	if !f.busy.TryLock() {
-		return ownapi.Rehearsal{}, apierr.Conflict("a rehearsal is under way: try again when it has ended")
+		return api.Rehearsal{}, apierr.Conflict("a rehearsal is under way: try again when it has ended")
 	}
 	defer f.busy.Unlock()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -98,7 +98,7 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 		}
 	})
 	b := live.Cluster().Backups
-	report, err := rehearsal.Run(ctx, rehearsal.Config{
+	report, err := verify.Run(ctx, verify.Config{
 		Store: b.Store, Live: c.Store().View, Progress: progress, ImageGaps: f.ImageGaps,
 		Gaps: func(v state.View) []state.BackupGap { return sched.VolumePlanner(v, time.Now()).BackupGaps() },
 		Open: func(a *secrets.Archive) (io.Reader, error) {
@@ -108,7 +108,7 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 			}
 			return a.OpenWith(key.Key)
 		},
-		Start: func(ctx context.Context, d rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome {
+		Start: func(ctx context.Context, d verify.Database, fill verify.Fill) verify.Outcome {
 			return f.startSomewhere(ctx, c.Store().View(), d, fill)
 		},
 	})
@@ -123,8 +123,8 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 // service's data and secrets already: the keepers if they may take over, and last the holder, which serves clients.
 // The service's constraints apply.
 func (f *Verifier) startSomewhere(
-	ctx context.Context, v state.View, d rehearsal.Database, fill rehearsal.Fill,
-) rehearsal.Outcome {
+	ctx context.Context, v state.View, d verify.Database, fill verify.Fill,
+) verify.Outcome {
 	var nodes, reasons []string
 	if s := v.VolumeSet(d.Set); s != nil {
 		if s.Policy.Failover > 0 {
@@ -151,11 +151,11 @@ func (f *Verifier) startSomewhere(
 		}
 		reasons = append(reasons, "on "+n.Name()+", "+outcome.Declined)
 	}
-	return rehearsal.Outcome{Declined: cmp.Or(strings.Join(reasons, "; "), "none of its nodes is available")}
+	return verify.Outcome{Declined: cmp.Or(strings.Join(reasons, "; "), "none of its nodes is available")}
 }
 
 // record stores the outcome of a rehearsal.
-func record(ctx context.Context, cluster Cluster, report ownapi.Rehearsal) (err error) {
+func record(ctx context.Context, cluster Cluster, report api.Rehearsal) (err error) {
 	for range 5 { // the keeper changes the same object
 		now := time.Now()
 		c := cluster.Store().View().Cluster().Clone()
@@ -171,14 +171,14 @@ func record(ctx context.Context, cluster Cluster, report ownapi.Rehearsal) (err 
 	return apierr.Unavailable("record the outcome of the rehearsal: %w", err)
 }
 
-func afterRehearsal(old state.Verification, report ownapi.Rehearsal, now time.Time) state.Verification {
+func afterRehearsal(old state.Verification, report api.Rehearsal, now time.Time) state.Verification {
 	v := state.Verification{Every: old.Every, Last: now, Passed: now, Took: now.Sub(report.Began)}
 	wait := v.Every
 	var cause, remedy, unstarted reason.Message
 	private := func(text string) reason.Message { // it may quote paths and a database's output
 		return reason.Private(strings.ToValidUTF8(text[:min(len(text), maxStoredText)], ""))
 	}
-	title := func(p ownapi.Part) reason.Message {
+	title := func(p api.Part) reason.Message {
 		if strings.Contains(p.Name, "/") { // a path of the machine
 			return private(p.Title())
 		}
@@ -193,7 +193,7 @@ func afterRehearsal(old state.Verification, report ownapi.Rehearsal, now time.Ti
 		}
 	}
 	for _, p := range report.Parts {
-		if p.Kind == ownapi.PartVolumes { // the state is old only if nothing has changed
+		if p.Kind == api.PartVolumes { // the state is old only if nothing has changed
 			v.Age = max(v.Age, time.Duration(p.AgeSeconds)*time.Second)
 		}
 		if p.Database && p.OnlyRead != "" && unstarted.Empty() {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
@@ -58,9 +58,9 @@ func TestScheduledRehearsals(t *testing.T) {
 
 func TestPassEndsTheFailure(t *testing.T) {
 	now := time.Now()
-	report := ownapi.Rehearsal{Passed: true, Began: now.Add(-time.Minute), Parts: []ownapi.Part{
-		{Kind: ownapi.PartVolumes, Name: "files", OnlyRead: "no database", AgeSeconds: 600},
-		{Kind: ownapi.PartVolumes, Name: "db", Database: true, OnlyRead: "memory is short", AgeSeconds: 5},
+	report := api.Rehearsal{Passed: true, Began: now.Add(-time.Minute), Parts: []api.Part{
+		{Kind: api.PartVolumes, Name: "files", OnlyRead: "no database", AgeSeconds: 600},
+		{Kind: api.PartVolumes, Name: "db", Database: true, OnlyRead: "memory is short", AgeSeconds: 5},
 	}}
 	got := afterRehearsal(state.Verification{Every: week, Err: "lost", Remedy: "upload"}, report, now)
 	want := state.Verification{Every: week, Due: now.Add(week), Last: now, Passed: now, Took: time.Minute,
@@ -82,11 +82,11 @@ func TestWhereDatabasesStart(t *testing.T) {
 		})
 		var asked []string
 		var f Verifier
-		f.Start = func(_ context.Context, id string, _ rehearsal.Database, _ rehearsal.Fill) rehearsal.Outcome {
+		f.Start = func(_ context.Context, id string, _ verify.Database, _ verify.Fill) verify.Outcome {
 			asked = append(asked, id)
-			return rehearsal.Outcome{Declined: "memory is short"}
+			return verify.Outcome{Declined: "memory is short"}
 		}
-		got := f.startSomewhere(t.Context(), v, rehearsal.Database{Set: "set"}, nil)
+		got := f.startSomewhere(t.Context(), v, verify.Database{Set: "set"}, nil)
 		if !slices.Equal(asked, want) || strings.Count(got.Declined, "memory is short") != len(want) {
 			t.Errorf("failover %s: asked %v with the outcome %+v, want %v", failover, asked, got, want)
 		}
@@ -100,14 +100,14 @@ func TestDatabaseStartsWithinItsConstraints(t *testing.T) {
 		&state.VolumeSet{ID: "set", Holder: "holder", Keepers: []string{"keeper"},
 			Policy: state.CopyPolicy{Failover: time.Minute}},
 	})
-	d := rehearsal.Database{Set: "set"}
+	d := verify.Database{Set: "set"}
 	d.Task.Spec.Placement = &swarm.Placement{Constraints: []string{"node.id!=keeper"}}
 
 	var asked []string
 	var f Verifier
-	f.Start = func(_ context.Context, id string, _ rehearsal.Database, _ rehearsal.Fill) rehearsal.Outcome {
+	f.Start = func(_ context.Context, id string, _ verify.Database, _ verify.Fill) verify.Outcome {
 		asked = append(asked, id)
-		return rehearsal.Outcome{}
+		return verify.Outcome{}
 	}
 	f.startSomewhere(t.Context(), v, d, nil)
 	if want := []string{"holder"}; !slices.Equal(asked, want) {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // A database has startTime to become ready, and a further second for each replayRate bytes.
@@ -37,7 +37,7 @@ var (
 )
 
 // run starts a container that has been created, and returns nil once its database is ready on the restored files.
-func run(ctx context.Context, d rehearsal.Database, c Container) error {
+func run(ctx context.Context, d verify.Database, c Container) error {
 	p, err := newProbe(ctx, d, c)
 	if err != nil {
 		return fmt.Errorf("look at the restored files: %w", err)
@@ -82,7 +82,7 @@ func run(ctx context.Context, d rehearsal.Database, c Container) error {
 
 // notReady returns the error for a database that has not become ready. The backup is not to blame if the database has
 // lacked one of its mounts.
-func notReady(ctx context.Context, d rehearsal.Database, c Container, what string) error {
+func notReady(ctx context.Context, d verify.Database, c Container, what string) error {
 	lines := strings.Split(strings.TrimSpace(c.Output(ctx)), "\n")
 	if last := strings.Join(lines[max(0, len(lines)-5):], " | "); last != "" {
 		what += ": " + strings.ToValidUTF8(last[max(0, len(last)-800):], "")
@@ -94,12 +94,12 @@ func notReady(ctx context.Context, d rehearsal.Database, c Container, what strin
 	return failure(what)
 }
 
-func newProbe(ctx context.Context, d rehearsal.Database, c Container) (probe, error) {
+func newProbe(ctx context.Context, d verify.Database, c Container) (probe, error) {
 	if d.Postgres != "" {
 		return newPostgresProbe(ctx, d.Postgres, c)
 	}
 	p := &otherProbe{c: c, changed: map[string]time.Time{},
-		loadedLine: database.LoadedLine(d.Task.Spec.ContainerSpec.Image)}
+		loadedLine: dbimage.LoadedLine(d.Task.Spec.ContainerSpec.Image)}
 	for _, path := range d.Witnesses {
 		at, err := c.Changed(ctx, path)
 		if err != nil {

@@ -25,7 +25,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/go-units"
 
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
@@ -37,7 +37,7 @@ const (
 	minMemory, spareMemory = 256 << 20, 256 << 20
 	// A tenth of the disk stays free, but at most maxSpareDisk. That is twice what snapshots leave free.
 	maxSpareDisk = 4 << 30
-	// maxDescription limits a rehearsal.Database, with its secrets and configs, in bytes of JSON.
+	// maxDescription limits a verify.Database, with its secrets and configs, in bytes of JSON.
 	maxDescription = 64 << 20
 
 	pollEvery  = 500 * time.Millisecond
@@ -74,7 +74,7 @@ type Room struct{ Memory, Disk, DiskSize int64 }
 // Config is what a Starter needs.
 type Config struct {
 	// Prepare fetches the database's image.
-	Prepare func(context.Context, rehearsal.Database) (Container, error)
+	Prepare func(context.Context, verify.Database) (Container, error)
 	// Create creates incomplete volumes. names maps those in the stream to the new ones.
 	Create func(ctx context.Context, tag string, names map[string]string) (Volumes, error)
 	Room   func() Room
@@ -90,13 +90,13 @@ type Starter struct {
 // New returns a Starter.
 func New(cfg Config) *Starter { return &Starter{cfg: cfg} }
 
-// Serve answers ownapi.PathNodeRehearse. The body is a line with a rehearsal.Database, and then a pass over its
+// Serve answers api.PathNodeRehearse. The body is a line with a verify.Database, and then a pass over its
 // volumes.
 func (s *Starter) Serve(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	limited := &io.LimitedReader{R: r.Body, N: maxDescription}
 	body := bufio.NewReader(limited)
 	line, err := body.ReadBytes('\n')
-	var d rehearsal.Database
+	var d verify.Database
 	if err := cmp.Or(err, jsonbody.Unmarshal(line, &d)); err != nil {
 		return fmt.Errorf("read the database's description: %w", err)
 	}
@@ -116,18 +116,18 @@ func (s *Starter) Serve(ctx context.Context, w http.ResponseWriter, r *http.Requ
 
 // Start restores a database with fill, and starts it. When it returns, the container and the volumes are gone, or the
 // node keeps trying to remove them.
-func (s *Starter) Start(ctx context.Context, d rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome {
+func (s *Starter) Start(ctx context.Context, d verify.Database, fill verify.Fill) verify.Outcome {
 	if !s.busy.TryLock() {
-		return rehearsal.Outcome{Declined: "another rehearsal is under way"}
+		return verify.Outcome{Declined: "another rehearsal is under way"}
 	}
 	defer s.busy.Unlock()
 	err := s.start(ctx, d, fill)
 	if f, ok := errors.AsType[failure](err); ok {
-		return rehearsal.Outcome{Failure: string(f)}
+		return verify.Outcome{Failure: string(f)}
 	} else if err != nil {
-		return rehearsal.Outcome{Declined: err.Error()}
+		return verify.Outcome{Declined: err.Error()}
 	}
-	return rehearsal.Outcome{}
+	return verify.Outcome{}
 }
 
 // failure is an error that the backup is to blame for. Any other error only keeps the node from finding out.
@@ -135,7 +135,7 @@ type failure string
 
 func (f failure) Error() string { return string(f) }
 
-func (s *Starter) start(ctx context.Context, d rehearsal.Database, fill rehearsal.Fill) (err error) {
+func (s *Starter) start(ctx context.Context, d verify.Database, fill verify.Fill) (err error) {
 	if _, err := memoryFor(d, s.cfg.Room()); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func scratchMounts(tag string, restored []mount.Mount) (names map[string]string,
 func (r Room) spareDisk() int64 { return min(r.DiskSize/10, maxSpareDisk) }
 
 // memoryFor returns the memory that a database may use, or an error if the node has no room for it.
-func memoryFor(d rehearsal.Database, room Room) (int64, error) {
+func memoryFor(d verify.Database, room Room) (int64, error) {
 	size := func(n int64) string { return units.BytesSize(float64(n)) }
 	if room.DiskSize == 0 {
 		return 0, errors.New("the free space for volumes cannot be measured")

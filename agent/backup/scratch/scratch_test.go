@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
@@ -32,7 +32,7 @@ func pid(started, status string) string {
 // node is a node with a database, whose start calls onStart.
 type node struct {
 	snapshot.Lister
-	d       rehearsal.Database
+	d       verify.Database
 	memory  atomic.Int64
 	disk    atomic.Int64
 	onStart func(*node)
@@ -54,7 +54,7 @@ func newNode(onStart func(*node)) *node {
 	n := &node{Lister: func(*snapshot.Entry) {}, onStart: onStart,
 		files:   map[string]string{control: "system-1", pidFile: pid("100", "ready")},
 		changed: map[string]time.Time{"old": {}, "new": {}},
-		d: rehearsal.Database{Postgres: "/data", Size: 1 << 20, Witnesses: []string{"old", "new"},
+		d: verify.Database{Postgres: "/data", Size: 1 << 20, Witnesses: []string{"old", "new"},
 			Mounts: []mount.Mount{{Source: "data", Target: "/data"}}}}
 	n.d.Task.Spec.ContainerSpec = &swarm.ContainerSpec{Image: "mysql"}
 	n.memory.Store(1 << 30)
@@ -64,7 +64,7 @@ func newNode(onStart func(*node)) *node {
 
 func (n *node) starter() *Starter {
 	return New(Config{
-		Prepare: func(context.Context, rehearsal.Database) (Container, error) { return n, nil },
+		Prepare: func(context.Context, verify.Database) (Container, error) { return n, nil },
 		Create: func(context.Context, string, map[string]string) (Volumes, error) {
 			n.left = append(n.left, "volumes")
 			return n, nil

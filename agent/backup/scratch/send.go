@@ -11,16 +11,16 @@ import (
 	"strings"
 	"sync"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 )
 
 // Send is Starter.Start on the node that dial connects to. fill has returned when Send does.
 func Send(
-	ctx context.Context, dial func(context.Context) (net.Conn, error), d rehearsal.Database,
-	fill rehearsal.Fill,
-) rehearsal.Outcome {
+	ctx context.Context, dial func(context.Context) (net.Conn, error), d verify.Database,
+	fill verify.Fill,
+) verify.Outcome {
 	r, w := io.Pipe()
 	var sending sync.WaitGroup
 	sending.Go(func() {
@@ -34,15 +34,15 @@ func Send(
 	defer r.CloseWithError(errors.New("the node has answered"))
 	outcome, err := put(ctx, dial, r)
 	if err != nil {
-		return rehearsal.Outcome{Declined: fmt.Sprintf("the node gave no answer: %v", err)}
+		return verify.Outcome{Declined: fmt.Sprintf("the node gave no answer: %v", err)}
 	}
 	return outcome
 }
 
 func put(
 	ctx context.Context, dial func(context.Context) (net.Conn, error), body io.Reader,
-) (outcome rehearsal.Outcome, _ error) {
-	path := strings.TrimPrefix(ownapi.PathNodeRehearse, ownapi.PathNode)
+) (outcome verify.Outcome, _ error) {
+	path := strings.TrimPrefix(api.PathNodeRehearse, api.PathNode)
 	request, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://node"+path, body)
 	if err != nil {
 		return outcome, err

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -57,7 +57,7 @@ func (r *run) awaitArrivals(ctx context.Context) {
 // lacksVolumes.
 func (r *run) arriving(ctx context.Context, lacking map[string]bool) (names []string) {
 	for _, found := range r.liveGaps() {
-		g := ownapi.Gap(found)
+		g := api.Gap(found)
 		isItsLostNode := func(n *state.Node) bool { return n.Name() == g.Node && !n.Answers() }
 		isComing := g.IsArriving() || g.Pending // the leader repeats an upload that has failed
 		if isComing && !slices.ContainsFunc(r.live.Nodes(), isItsLostNode) {
@@ -106,14 +106,14 @@ func (r *run) lacksVolumes(ctx context.Context, s *state.VolumeSet, volumes []st
 
 // checkCurrentState is checkState that waits for a backup which knows all that the running swarm has uploaded.
 // Otherwise a rehearsal right after a deploy, or with a stale backup, would pass without that.
-func (r *run) checkCurrentState(ctx context.Context, p *ownapi.Part) (opened bool) {
+func (r *run) checkCurrentState(ctx context.Context, p *api.Part) (opened bool) {
 	fresh := *p
 	limit := stateLag
 
 	for waited := time.Duration(0); ; waited += pollEvery {
 		*p = fresh
 		opened = r.checkState(ctx, p)
-		if !opened || p.Result == ownapi.PartFailed || r.live == nil {
+		if !opened || p.Result == api.PartFailed || r.live == nil {
 			return opened
 		}
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/devices"
 )
 
@@ -116,7 +116,7 @@ func (d *Database) dataMount() (found restored) {
 
 // mayKeepFilesIn reports whether the service is a recognized database that can write to a volume of a set.
 func (d *Database) mayKeepFilesIn(s *state.VolumeSet) bool {
-	isRecognized := database.IsServer(d.spec().Image) || d.dataMount().role == roleDataDir
+	isRecognized := dbimage.IsServer(d.spec().Image) || d.dataMount().role == roleDataDir
 	writes := func(m restored) bool { return m.set.ID == s.ID && !m.ReadOnly }
 	return isRecognized && slices.ContainsFunc(d.restored, writes)
 }
@@ -124,11 +124,11 @@ func (d *Database) mayKeepFilesIn(s *state.VolumeSet) bool {
 // isClient reports whether the service only uses the tools in a server's image, as one that writes dumps to a volume
 // does. It is valid after findData.
 func (d *Database) isClient() bool {
-	if d.Postgres != "" || database.IsDataDir(d.dataMount().Target) {
+	if d.Postgres != "" || dbimage.IsDataDir(d.dataMount().Target) {
 		return false
 	}
 	return dumps.MatchString(strings.Join(slices.Concat(d.spec().Command, d.spec().Args), " ")) ||
-		database.IsPostgres(d.spec().Image)
+		dbimage.IsPostgres(d.spec().Image)
 }
 
 // dumps matches the programs that copy another server's data.
@@ -139,12 +139,12 @@ var dumps = regexp.MustCompile(`\b(mysqldump|mariadb-dump|mongodump)\b|-cli\b.*-
 func (d *Database) mayBeClient() bool {
 	c := d.spec()
 	runsScript := len(c.Command) > 0 || (len(c.Args) > 0 && strings.HasSuffix(c.Args[0], "sh"))
-	return runsScript && d.Postgres == "" && !database.IsDataDir(d.dataMount().Target)
+	return runsScript && d.Postgres == "" && !dbimage.IsDataDir(d.dataMount().Target)
 }
 
 func (d *Database) likelihood() (n int) {
 	for _, sign := range []bool{
-		database.IsServer(d.spec().Image), database.IsDataDir(d.dataMount().Target), len(d.spec().Command) == 0,
+		dbimage.IsServer(d.spec().Image), dbimage.IsDataDir(d.dataMount().Target), len(d.spec().Command) == 0,
 		d.spec().Healthcheck != nil,
 	} {
 		if sign {

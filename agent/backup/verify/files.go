@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // witnessCount is how many of the oldest, and of the newest files are Witnesses.
@@ -84,7 +84,7 @@ func (d *Database) findData(ctx context.Context) error {
 	target := d.home.Target
 	lacksData := len(found.witnesses) == 0 || snapshot.Within(target, "/var/lib/postgresql")
 	switch {
-	case lacksData && database.IsDataDir(target):
+	case lacksData && dbimage.IsDataDir(target):
 		d.verdict = Outcome{Failure: fmt.Sprintf("snapshot %s has no database in %s, so the server would start with "+
 			"an empty one; check that it keeps its data there", d.home.in.Headers[0].ID, target)}
 	case len(found.witnesses) == 0:

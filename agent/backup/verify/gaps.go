@@ -3,7 +3,7 @@ package verify
 import (
 	"slices"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -30,15 +30,15 @@ func (r *run) onlySavedGaps() []state.BackupGap {
 	})
 }
 
-func isSameData(a, b state.BackupGap) bool { return ownapi.Gap(a).Where() == ownapi.Gap(b).Where() }
+func isSameData(a, b state.BackupGap) bool { return api.Gap(a).Where() == api.Gap(b).Where() }
 
 // reportGaps lists all gaps, and adds a failed part if one of them belongs in the backup.
-func (r *run) reportGaps(report *ownapi.Rehearsal) {
+func (r *run) reportGaps(report *api.Rehearsal) {
 	report.Gaps = slices.Concat(r.liveGaps(), r.onlySavedGaps())
 
-	p := ownapi.Part{Kind: ownapi.PartData}
+	p := api.Part{Kind: api.PartData}
 	for _, found := range report.Gaps {
-		g := ownapi.Gap(found)
+		g := api.Gap(found)
 		if !slices.Contains(report.Omitted, g.Title()) {
 			report.Omitted = append(report.Omitted, g.Title())
 		}
@@ -54,12 +54,12 @@ func (r *run) reportGaps(report *ownapi.Rehearsal) {
 		fail(&p, remedy, "%s", text)
 	}
 
-	if p.Result == ownapi.PartFailed {
+	if p.Result == api.PartFailed {
 		report.Parts = append(report.Parts, p)
 	}
 }
 
-func remedyOf(g ownapi.Gap) string {
+func remedyOf(g api.Gap) string {
 	advice, command := g.Remedy()
 	return advice + " (`" + command + "`)"
 }

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // checkImages reads all layers of the images that the backup names.
-func (r *run) checkImages(ctx context.Context, p *ownapi.Part) {
+func (r *run) checkImages(ctx context.Context, p *api.Part) {
 	images, err := r.store.Images(ctx, r.backup)
 	r.stopIfBusy(err)
 	if err != nil {
@@ -77,7 +77,7 @@ func (r *run) unsavedImages() (gaps []state.BackupGap) {
 			if secret == nil {
 				continue
 			}
-			if image := secret.Spec.Labels[checkout.LabelImage]; image != "" && saved[image].ID == "" {
+			if image := secret.Spec.Labels[projectfiles.LabelImage]; image != "" && saved[image].ID == "" {
 				add(state.GapFiles, ref.File.Name, s.Spec.Name)
 			}
 		}

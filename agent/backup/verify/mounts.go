@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // A database's files may be in several sets of its node: in one with its volumes, and in others with paths of the
@@ -113,9 +113,9 @@ func roleOf(image string, d state.Data) role {
 	switch {
 	case d.ReadOnly || d.Kind == state.DataCache:
 		return roleSettings
-	case database.IsDataDir(d.Target):
+	case dbimage.IsDataDir(d.Target):
 		return roleDataDir
-	case database.KeepsFilesAt(image, d.Target):
+	case dbimage.KeepsFilesAt(image, d.Target):
 		return roleUsual
 	case d.Path != "":
 		return roleSettings

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -158,7 +158,7 @@ func TestDatabaseIsFoundWhereverItsFilesAre(t *testing.T) {
 			if diff := cmp.Diff(c.want, trial.got); diff != "" {
 				t.Error(diff)
 			}
-			isStarted := func(p ownapi.Part) bool { return p.Title() == c.part && p.Result == ownapi.PartStarted }
+			isStarted := func(p api.Part) bool { return p.Title() == c.part && p.Result == api.PartStarted }
 			if !report.Passed || !slices.ContainsFunc(report.Parts, isStarted) {
 				t.Errorf("got %+v, want that %s is started", report, c.part)
 			}

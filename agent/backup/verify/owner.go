@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -26,7 +26,7 @@ func CheckNewest(ctx context.Context, store *snapshot.OffSite, v state.View) err
 
 // checkOwner fails the state's part, and reports false, if a recovery would restore another swarm than the running one.
 // A restored swarm has no backups of its own, and rehearses those of its predecessor.
-func (r *run) checkOwner(ctx context.Context, p *ownapi.Part) (isOwner bool) {
+func (r *run) checkOwner(ctx context.Context, p *api.Part) (isOwner bool) {
 	if r.live == nil || r.live.Cluster().Backups == nil {
 		return true
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 var (
@@ -21,7 +21,7 @@ var (
 // say about logs. It leaves a command alone if it cannot tell where the server's options end.
 func logNotices(c *swarm.ContainerSpec) {
 	words := slices.Concat(c.Command, c.Args)
-	if database.LoadedLine(c.Image) == "" || len(words) == 0 {
+	if dbimage.LoadedLine(c.Image) == "" || len(words) == 0 {
 		return
 	}
 

@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A database gets a project's files as they were deployed if the snapshot lacks their volume: it mounts the volume's
@@ -49,7 +49,8 @@ func (d *Database) cutSeeds() {
 func cutArchive(archive []byte, subpath string) (_ []byte, ok bool) {
 	var part bytes.Buffer
 	w := tar.NewWriter(&part)
-	err := checkout.Walk(bytes.NewReader(archive), int64(len(archive)), func(h *tar.Header, content io.Reader) error {
+	r := bytes.NewReader(archive)
+	err := projectfiles.Walk(r, r.Size(), func(h *tar.Header, content io.Reader) error {
 		switch below, isBelow := strings.CutPrefix(h.Name, subpath+"/"); {
 		case isBelow:
 			h.Name = below

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A configuration file that is mounted without :ro is a subpath of a volume, whose seed is a directory.
@@ -55,7 +55,7 @@ func TestSeedsFollowSubpaths(t *testing.T) {
 		}
 		for _, r := range d.spec().Secrets {
 			archive := bytes.NewReader(d.Contents[r.SecretID].Data)
-			if err := checkout.Walk(archive, archive.Size(), func(h *tar.Header, content io.Reader) error {
+			if err := projectfiles.Walk(archive, archive.Size(), func(h *tar.Header, content io.Reader) error {
 				text, err := io.ReadAll(content)
 				got = append(got, h.Name+"="+string(text))
 				return err

@@ -4,14 +4,14 @@ import (
 	"context"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // startDatabases starts the databases of a set, and removes the volumes that were read for that from unread.
 func (r *run) startDatabases(
-	ctx context.Context, s *state.VolumeSet, in *snapshot.Inspection, p *ownapi.Part, unread map[string]string,
+	ctx context.Context, s *state.VolumeSet, in *snapshot.Inspection, p *api.Part, unread map[string]string,
 ) error {
 	databases, err := r.databases(ctx, s, in)
 	if err != nil {
@@ -43,7 +43,7 @@ func (r *run) startDatabases(
 	}
 	p.OnlyRead = strings.Join(reasons, "; ")
 	if p.OnlyRead == "" {
-		p.Result = ownapi.PartStarted
+		p.Result = api.PartStarted
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ import (
 	"slices"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -77,10 +77,10 @@ type run struct {
 }
 
 // Run rehearses a recovery. What is wrong with the backups is in the report, so an error means that there is none.
-func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
+func Run(ctx context.Context, cfg Config) (api.Rehearsal, error) {
 	store, err := snapshot.ParseOffSite(snapshot.ReadOnly(cfg.Store))
 	if err != nil {
-		return ownapi.Rehearsal{}, fmt.Errorf("the off-site store: %w", err)
+		return api.Rehearsal{}, fmt.Errorf("the off-site store: %w", err)
 	}
 
 	ctx, stop := context.WithCancelCause(ctx)
@@ -89,16 +89,16 @@ func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
 
 	r := &run{Config: cfg, store: store, stop: stop, inspected: map[string]*snapshot.Inspection{}}
 	began := time.Now()
-	report := ownapi.Rehearsal{Store: store.String(), Began: began.UTC().Truncate(time.Second)}
+	report := api.Rehearsal{Store: store.String(), Began: began.UTC().Truncate(time.Second)}
 	r.awaitArrivals(ctx)
 
-	check := func(p ownapi.Part, do func(*ownapi.Part)) {
+	check := func(p api.Part, do func(*api.Part)) {
 		if ctx.Err() != nil {
 			return
 		}
 		r.Progress("Checking " + p.Title())
 		began := time.Now()
-		p.Result = ownapi.PartRead
+		p.Result = api.PartRead
 		do(&p)
 		p.Seconds = seconds(time.Since(began))
 		if !p.Time.IsZero() {
@@ -108,13 +108,13 @@ func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
 	}
 
 	var opened bool
-	check(ownapi.Part{Kind: ownapi.PartState}, func(p *ownapi.Part) { opened = r.checkCurrentState(ctx, p) })
+	check(api.Part{Kind: api.PartState}, func(p *api.Part) { opened = r.checkCurrentState(ctx, p) })
 	if opened {
 		if b := r.saved.Cluster().Backups; b != nil && b.Images {
-			check(ownapi.Part{Kind: ownapi.PartImages}, func(p *ownapi.Part) { r.checkImages(ctx, p) })
+			check(api.Part{Kind: api.PartImages}, func(p *api.Part) { r.checkImages(ctx, p) })
 		}
 		for _, s := range offSiteSets(r.saved) {
-			check(partOf(s), func(p *ownapi.Part) { r.checkSet(ctx, s, p) })
+			check(partOf(s), func(p *api.Part) { r.checkSet(ctx, s, p) })
 		}
 		r.reportGaps(&report)
 	}
@@ -127,9 +127,9 @@ func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
 func seconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }
 
 // fail records a failure of a part. Only the first remedy is kept.
-func fail(p *ownapi.Part, remedy, format string, args ...any) {
-	if p.Result != ownapi.PartFailed {
-		p.Result, p.Remedy, p.OnlyRead = ownapi.PartFailed, remedy, ""
+func fail(p *api.Part, remedy, format string, args ...any) {
+	if p.Result != api.PartFailed {
+		p.Result, p.Remedy, p.OnlyRead = api.PartFailed, remedy, ""
 	}
 	p.Failures = append(p.Failures, fmt.Sprintf(format, args...))
 }
@@ -144,7 +144,7 @@ func (r *run) stopIfBusy(err error) {
 }
 
 // checkState reads all backups of the swarm, and opens the newest that is intact. It reports whether there is one.
-func (r *run) checkState(ctx context.Context, p *ownapi.Part) (opened bool) {
+func (r *run) checkState(ctx context.Context, p *api.Part) (opened bool) {
 	if !r.checkOwner(ctx, p) {
 		return false
 	}
@@ -187,7 +187,7 @@ func (r *run) checkState(ctx context.Context, p *ownapi.Part) (opened bool) {
 }
 
 // backups lists the backups of the running swarm, or else those of the swarm with the newest one.
-func (r *run) backups(ctx context.Context, p *ownapi.Part) ([]snapshot.Backup, error) {
+func (r *run) backups(ctx context.Context, p *api.Part) ([]snapshot.Backup, error) {
 	if r.live != nil {
 		return r.store.BackupsOf(ctx, r.live.Cluster().ID)
 	}

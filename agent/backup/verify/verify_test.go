@@ -20,7 +20,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
@@ -191,7 +191,7 @@ func (w *world) history() *world {
 func (w *world) objects(pattern string) []string { return must(filepath.Glob(w.dir + "/" + pattern)) }
 
 // verify returns the report, and fails the test if the rehearsal has changed the store.
-func (w *world) verify() ownapi.Rehearsal {
+func (w *world) verify() api.Rehearsal {
 	list := func() (all []string) {
 		for _, name := range slices.Concat(w.objects("*/*/*"), w.objects("*/*/*/*")) {
 			all = append(all, fmt.Sprint(name, must(os.Stat(name)).ModTime()))
@@ -217,7 +217,7 @@ func TestIntactBackupPasses(t *testing.T) {
 	w := newWorld(t).history()
 	report := w.verify()
 	p := report.Parts[len(report.Parts)-1]
-	if !report.Passed || p.Result != ownapi.PartStarted || p.ID != w.newest.ID || len(p.Spans) != 1 {
+	if !report.Passed || p.Result != api.PartStarted || p.ID != w.newest.ID || len(p.Spans) != 1 {
 		t.Fatalf("got %+v", report)
 	}
 	if want := w.newest.Time.Add(3 * time.Minute); !p.Time.Equal(want) || p.AgeSeconds < 60 {
@@ -389,17 +389,17 @@ func TestWhatIsStarted(t *testing.T) {
 		outcome       Outcome
 		result, text  string
 	}{
-		"no database":   {"nginx", "/srv", []string{"a"}, Outcome{}, ownapi.PartRead, "no database"},
-		"another name":  {"shop/db", "/var/lib/mysql", []string{"ibdata1"}, Outcome{}, ownapi.PartStarted, ""},
-		"empty":         {"mysql", "/var/lib/mysql", nil, Outcome{}, ownapi.PartFailed, "an empty one"},
-		"no pg_control": {"postgres", pgdata, []string{"a"}, Outcome{}, ownapi.PartFailed, "an empty one"},
-		"dumps":         {"postgres", "/dumps", []string{"a"}, Outcome{}, ownapi.PartRead, "no database"},
-		"mysql's dumps": {"mysql sh -c mysqldump", "/dumps", []string{"a"}, Outcome{}, ownapi.PartRead, "no database"},
-		"a script": {"mysql /dump.sh", "/dumps", []string{"a"}, Outcome{Failure: "ended"}, ownapi.PartRead,
+		"no database":   {"nginx", "/srv", []string{"a"}, Outcome{}, api.PartRead, "no database"},
+		"another name":  {"shop/db", "/var/lib/mysql", []string{"ibdata1"}, Outcome{}, api.PartStarted, ""},
+		"empty":         {"mysql", "/var/lib/mysql", nil, Outcome{}, api.PartFailed, "an empty one"},
+		"no pg_control": {"postgres", pgdata, []string{"a"}, Outcome{}, api.PartFailed, "an empty one"},
+		"dumps":         {"postgres", "/dumps", []string{"a"}, Outcome{}, api.PartRead, "no database"},
+		"mysql's dumps": {"mysql sh -c mysqldump", "/dumps", []string{"a"}, Outcome{}, api.PartRead, "no database"},
+		"a script": {"mysql /dump.sh", "/dumps", []string{"a"}, Outcome{Failure: "ended"}, api.PartRead,
 			"may not start a server"},
-		"unsaved cache": {"redis", "/data", nil, Outcome{}, ownapi.PartRead, "no files yet"},
-		"no room":       {"redis", "/data", []string{"a"}, Outcome{Declined: "short"}, ownapi.PartRead, "db: short"},
-		"crash":         {"redis", "/data", []string{"a"}, Outcome{Failure: "ended"}, ownapi.PartFailed, "db: ended"},
+		"unsaved cache": {"redis", "/data", nil, Outcome{}, api.PartRead, "no files yet"},
+		"no room":       {"redis", "/data", []string{"a"}, Outcome{Declined: "short"}, api.PartRead, "db: short"},
+		"crash":         {"redis", "/data", []string{"a"}, Outcome{Failure: "ended"}, api.PartFailed, "db: ended"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -26,8 +26,8 @@ func staysOnSite(s *state.VolumeSet) bool {
 }
 
 // partOf returns the part of the report for a set, without a result.
-func partOf(s *state.VolumeSet) ownapi.Part {
-	p := ownapi.Part{Kind: ownapi.PartVolumes, Name: s.Name()}
+func partOf(s *state.VolumeSet) api.Part {
+	p := api.Part{Kind: api.PartVolumes, Name: s.Name()}
 	if s.InPlace {
 		p.Name += " on " + s.HolderName
 	}
@@ -58,7 +58,7 @@ func (r *run) storeOf(v state.View, s *state.VolumeSet) (*snapshot.OffSite, erro
 }
 
 // checkSet checks a set, and begins again if retention has removed the snapshot while it was read.
-func (r *run) checkSet(ctx context.Context, s *state.VolumeSet, p *ownapi.Part) {
+func (r *run) checkSet(ctx context.Context, s *state.VolumeSet, p *api.Part) {
 	fresh := *p
 	err := r.checkSetOnce(ctx, s, p)
 	if errors.Is(err, snapshot.ErrNotFound) {
@@ -74,11 +74,11 @@ func (r *run) checkSet(ctx context.Context, s *state.VolumeSet, p *ownapi.Part) 
 		fail(p, remedyStore, "%v", err)
 	}
 
-	if p.Result == ownapi.PartFailed && len(neededVolumes(r.saved, s)) == 0 {
+	if p.Result == api.PartFailed && len(neededVolumes(r.saved, s)) == 0 {
 		for _, failure := range p.Failures {
 			p.Notes = append(p.Notes, "a recovery can do without this cache: "+failure)
 		}
-		p.Result = ownapi.PartRead
+		p.Result = api.PartRead
 		p.Failures, p.Remedy = nil, ""
 	}
 }
@@ -105,7 +105,7 @@ func (r *run) inspect(ctx context.Context, s *state.VolumeSet) (*snapshot.Inspec
 	return store.Inspect(ctx, s.ID, snapshot.Retention{Keep: keep, Now: time.Now()})
 }
 
-func (r *run) checkSetOnce(ctx context.Context, s *state.VolumeSet, p *ownapi.Part) error {
+func (r *run) checkSetOnce(ctx context.Context, s *state.VolumeSet, p *api.Part) error {
 	in, err := r.inspect(ctx, s)
 	if err != nil {
 		return err
@@ -123,12 +123,12 @@ func (r *run) checkSetOnce(ctx context.Context, s *state.VolumeSet, p *ownapi.Pa
 		return nil
 	}
 	r.checkNewest(s, in, p)
-	if p.Result != ownapi.PartFailed {
+	if p.Result != api.PartFailed {
 		return r.restoreNewest(ctx, s, in, p)
 	}
 	// A recovery needs only the newest snapshot, so the user wants to know whether the damage affects that.
-	var rest ownapi.Part
-	if r.restoreNewest(ctx, s, in, &rest) == nil && rest.Result != ownapi.PartFailed {
+	var rest api.Part
+	if r.restoreNewest(ctx, s, in, &rest) == nil && rest.Result != api.PartFailed {
 		p.Notes = append(p.Notes, fmt.Sprintf("snapshot %s still restores, with the data of %s", p.ID, stamp(p.Time)))
 	}
 	return nil
@@ -137,7 +137,7 @@ func (r *run) checkSetOnce(ctx context.Context, s *state.VolumeSet, p *ownapi.Pa
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // restoreNewest starts the databases of the newest snapshot, and reads its other volumes.
-func (r *run) restoreNewest(ctx context.Context, s *state.VolumeSet, in *snapshot.Inspection, p *ownapi.Part) error {
+func (r *run) restoreNewest(ctx context.Context, s *state.VolumeSet, in *snapshot.Inspection, p *api.Part) error {
 	unread := map[string]string{}
 	for _, v := range in.Headers[0].Volumes {
 		unread[v.Name] = v.Name
@@ -149,7 +149,7 @@ func (r *run) restoreNewest(ctx context.Context, s *state.VolumeSet, in *snapsho
 }
 
 // checkNewest describes the newest snapshot, and compares the store with what the holder has reported as uploaded.
-func (r *run) checkNewest(s *state.VolumeSet, in *snapshot.Inspection, p *ownapi.Part) {
+func (r *run) checkNewest(s *state.VolumeSet, in *snapshot.Inspection, p *api.Part) {
 	h := &in.Headers[0]
 	p.ID, p.Time, p.Bytes = h.ID, cmp.Or(in.Reach.Time, h.Time).UTC(), h.Size
 	sent := s.Copy(state.OffSite)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/durable"
-	datasync "github.com/meshswarm/meshswarm/internal/durable"
 )
 
 // Append adds the lines of r to the series with an ID, and returns when they are on the disk. That takes two syncs, so
@@ -226,7 +225,7 @@ func (a *appender) commit() error {
 	if err := a.writeFrame(); err != nil {
 		return err
 	}
-	if err := datasync.SyncData(a.file); err != nil {
+	if err := durable.SyncData(a.file); err != nil {
 		return err
 	}
 	if a.isNew { // before the next write, which would give the file system's journal something to commit again
@@ -249,7 +248,7 @@ func writeExtent(f *os.File, e extent, start int64) error {
 	if _, err := f.WriteAt(encodeFixed(e, start), 0); err != nil {
 		return err
 	}
-	return datasync.SyncData(f)
+	return durable.SyncData(f)
 }
 
 func (a *appender) publish() {

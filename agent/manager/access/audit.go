@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // AuditFile is the name of the audit log in a node's data directory. Older entries are in OldAuditFile.
@@ -30,7 +30,7 @@ const (
 )
 
 // Entry is one requested change. It has nothing of the request's body.
-type Entry = ownapi.AuditEntry
+type Entry = api.AuditEntry
 
 // AuditLog stores the latest changes that were requested at one node, one JSON Entry per line. It keeps no file open,
 // so during an upgrade both the old and the new agent can write to it.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // TestAuditLogIsBounded: a full file replaces the older one, and a line that was cut off costs only itself.
@@ -35,7 +35,7 @@ func TestAuditLogIsBounded(t *testing.T) {
 	var names []string
 	for _, e := range entries {
 		names = append(names, e.Who)
-		if want := "?[2J" + strings.Repeat("ü", ownapi.MaxAuditText-4); e.Object != want {
+		if want := "?[2J" + strings.Repeat("ü", api.MaxAuditText-4); e.Object != want {
 			t.Errorf("object %q", e.Object)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"net"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -118,7 +118,7 @@ func (a *Authority) ServerTLS(hosts []string, now time.Time) (*tls.Config, error
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
-		} else if ownapi.ValidHost(host) {
+		} else if api.ValidHost(host) {
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // newFile returns a new authority, and a user's file of it.
@@ -88,9 +88,9 @@ func TestRequestCheck(t *testing.T) {
 		"up to 64":        func(r *Request) { r.Name = strings.Repeat("a", 65) },
 		"invalid role":    func(r *Request) { r.Role = "Admin" },
 		"from a minute":   func(r *Request) { r.Validity = -time.Hour },
-		"to ten years":    func(r *Request) { r.Validity = ownapi.MaxValidity + 1 },
+		"to ten years":    func(r *Request) { r.Validity = api.MaxValidity + 1 },
 		"invalid address": func(r *Request) { r.Hosts = []string{"*.example"} },
-		"at most 9":       func(r *Request) { r.Hosts = make([]string, ownapi.MaxHosts+1) },
+		"at most 9":       func(r *Request) { r.Hosts = make([]string, api.MaxHosts+1) },
 	} {
 		r := Request{Rights: Rights{Name: "ada", Role: Viewer}, Validity: time.Hour}
 		change(&r)

@@ -18,6 +18,6 @@
 // The audit log is a file on each node instead of a part of the store. That way it also records failed requests and
 // changes to a single node, and costs no second commit.
 //
-// Nothing here listens, dials or runs by itself: agent/apiserver serves the users, and the command line connects with a File.
-// Everything is safe for concurrent use.
+// Nothing here listens, dials or runs by itself: agent/apiserver serves the users, and the command line connects with a
+// File. Everything is safe for concurrent use.
 package access

@@ -3,7 +3,7 @@ package access
 import (
 	"sync"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/agent/logs"
 )
@@ -47,7 +47,7 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 		"GET /volumes/{name}":    object(allowlist.Volume, ""),
 		"GET /meshswarm/volumes": object(allowlist.Volumes, "filters node size"),
 		"GET /meshswarm/machine": object(allowlist.Machine, ""),
-		"GET " + ownapi.PathSelf: object(allowlist.Rights, ""),
+		"GET " + api.PathSelf:    object(allowlist.Rights, ""),
 
 		"GET /meshswarm/services/{id}/explain": object(allowlist.Explanation, ""),
 		"GET /meshswarm/runs":                  object(allowlist.Runs, ""),

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
@@ -36,7 +36,7 @@ type Backend struct {
 	// TestWebhook sends a webhook a message.
 	TestWebhook func(context.Context, state.View, state.Webhook) error
 	// AskRefusals returns what a node has refused to the tasks of a service.
-	AskRefusals func(ctx context.Context, n *state.Node, serviceID string) ([]ownapi.RefusedDestination, error)
+	AskRefusals func(ctx context.Context, n *state.Node, serviceID string) ([]api.RefusedDestination, error)
 	// The next four fields are described at api.Config and api.Member. Only NewSpec and Authority must be set.
 	NewSpec      func() swarm.Spec
 	NewToken     func(rootCertPEM []byte) (string, error)
@@ -57,12 +57,12 @@ type Backend struct {
 	// by one for lost guards, because their deploy is checked as a whole (site_guards.go).
 	guardChange    siteguard.Change
 	isPartOfDeploy bool
-	// isOtherClient is set in the copy that serves a client without egresslist.UserAgentToken (service_protection.go).
+	// isOtherClient is set in the copy that serves a client without egress.UserAgentToken (service_protection.go).
 	isOtherClient bool
 	// scope is set in the copy that serves a deployer (scope.go).
 	scope *state.Scope
 	// engineVolumes lists the volumes of all nodes. It is set together with scope.
-	engineVolumes func() []ownapi.SwarmVolume
+	engineVolumes func() []api.SwarmVolume
 	// registries holds the registries' answers for a deployer (scope_registries.go). It is set together with scope.
 	registries *registryChecks
 }

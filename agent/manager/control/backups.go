@@ -9,10 +9,10 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/backup"
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
@@ -34,7 +34,7 @@ var errUnchanged = errors.New("nothing is changed")
 // keepBackups turns on or changes the swarm's off-site backups, provided that the leader reaches the off-site store,
 // and waits for the first backup.
 func (r request) keepBackups() (any, error) {
-	var s ownapi.BackupSetting
+	var s api.BackupSetting
 	if err := httputils.ReadJSON(r.Request, &s); err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (r request) keepBackups() (any, error) {
 			return nil, err
 		}
 	}
-	var outcome ownapi.BackupOutcome
+	var outcome api.BackupOutcome
 	err := r.changeBackups(func(c *state.Cluster) error {
 		if c.Backups == nil && keepsStore {
 			return apierr.Conflict("the swarm has no off-site backups: set them up with `meshswarm backup " +
@@ -76,7 +76,7 @@ func (r request) keepBackups() (any, error) {
 	return outcome, nil
 }
 
-func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) error {
+func (r request) checkBackupStore(ctx context.Context, s api.BackupSetting) error {
 	store, err := snapshot.ParseOffSite([]byte(s.Store))
 	switch {
 	case err != nil:
@@ -84,7 +84,7 @@ func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) e
 	case !backup.ValidRequest(s.Key) || len(s.Store)+len(s.Key) > maxBackupSetting:
 		return apierr.Invalid("no key for the backups, or the request is too large")
 	}
-	ctx, stop := backups.Patiently(ctx)
+	ctx, stop := keeper.Patiently(ctx)
 	defer stop()
 	if _, err := store.Backups(ctx); err != nil {
 		return apierr.Conflict("the leader cannot use the off-site store: %w", err)
@@ -93,7 +93,7 @@ func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) e
 }
 
 // replacedKeys returns the part of the outcome that tells the user whether s replaces the keys of earlier backups.
-func replacedKeys(before *state.Backups, s ownapi.BackupSetting) (outcome ownapi.BackupOutcome) {
+func replacedKeys(before *state.Backups, s api.BackupSetting) (outcome api.BackupOutcome) {
 	if before == nil || s.Store == "" {
 		return outcome
 	}
@@ -106,7 +106,7 @@ func replacedKeys(before *state.Backups, s ownapi.BackupSetting) (outcome ownapi
 
 // withSetting returns the swarm's backup configuration with s applied. Only a first setup includes volumes by default,
 // and images unless it is without volumes.
-func withSetting(c *state.Cluster, s ownapi.BackupSetting) *state.Backups {
+func withSetting(c *state.Cluster, s api.BackupSetting) *state.Backups {
 	b := state.Backups{Volumes: true, Images: s.Volumes == nil || *s.Volumes}
 	if c.Backups != nil {
 		b = *c.Backups
@@ -188,5 +188,5 @@ func compareSwarmStore(b *state.Backups, fingerprint string) (any, error) {
 	if err != nil || subtle.ConstantTimeCompare([]byte(fingerprint), []byte(own.Fingerprint())) != 1 {
 		return nil, apierr.Conflict("the swarm's backups use another store, key or credentials")
 	}
-	return ownapi.SecretComparison{Same: true}, nil
+	return api.SecretComparison{Same: true}, nil
 }

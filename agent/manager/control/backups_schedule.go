@@ -5,9 +5,9 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	backups "github.com/meshswarm/meshswarm/agent/backup/keeper"
+	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -16,7 +16,7 @@ const minVerifyEvery = time.Hour
 
 // scheduleVerification sets how often the leader rehearses a recovery.
 func (r request) scheduleVerification() (any, error) {
-	var s ownapi.VerifySchedule
+	var s api.VerifySchedule
 	if err := httputils.ReadJSON(r.Request, &s); err != nil {
 		return nil, err
 	}
@@ -26,7 +26,7 @@ func (r request) scheduleVerification() (any, error) {
 	var result state.Verification
 	err := r.changeBackups(func(c *state.Cluster) error {
 		if c.Backups == nil {
-			return backups.ErrNoBackups
+			return keeper.ErrNoBackups
 		}
 		v := &c.Backups.Verification
 		v.Every, v.Due = s.Every, time.Time{}

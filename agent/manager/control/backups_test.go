@@ -4,17 +4,17 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestBackupSetting(t *testing.T) {
 	stateOnly, whole := &state.Backups{Store: []byte("old")}, &state.Backups{Store: []byte("old"), Volumes: true}
-	rotate, without := ownapi.BackupSetting{Store: "new"}, ownapi.BackupSetting{Store: "new", Volumes: new(false)}
+	rotate, without := api.BackupSetting{Store: "new"}, api.BackupSetting{Store: "new", Volumes: new(false)}
 	for name, c := range map[string]struct {
 		before  *state.Backups
-		request ownapi.BackupSetting
+		request api.BackupSetting
 		store   string
 		volumes bool
 	}{
@@ -22,7 +22,7 @@ func TestBackupSetting(t *testing.T) {
 		"a new setup without volumes": {nil, without, "new", false},
 		"new credentials, no volumes": {stateOnly, rotate, "new", false},
 		"new credentials":             {whole, rotate, "new", true},
-		"volumes are added":           {stateOnly, ownapi.BackupSetting{Volumes: new(true)}, "old", true},
+		"volumes are added":           {stateOnly, api.BackupSetting{Volumes: new(true)}, "old", true},
 	} {
 		got := withSetting(&state.Cluster{Backups: c.before}, c.request)
 		if string(got.Store) != c.store || got.Volumes != c.volumes {
@@ -32,7 +32,7 @@ func TestBackupSetting(t *testing.T) {
 }
 
 func TestBackupSettingOfImages(t *testing.T) {
-	type setting = ownapi.BackupSetting
+	type setting = api.BackupSetting
 	noImages := &state.Backups{Store: []byte("old"), Volumes: true}
 	whole := &state.Backups{Images: true, NamedImages: map[string]state.BackupImage{"a": {ID: "1", Stored: true}}}
 	for name, c := range map[string]struct {
@@ -74,7 +74,7 @@ func TestReplacedKeys(t *testing.T) {
 		"another key":        {before, file("B", "/a"), "old passphrase", true, false},
 		"another passphrase": {before, file("A", "/a"), "new passphrase", false, true},
 	} {
-		got := replacedKeys(c.before, ownapi.BackupSetting{Store: c.store})
+		got := replacedKeys(c.before, api.BackupSetting{Store: c.store})
 		if rejects := backup.Rejects(got.Former, []byte(c.passphrase)); got.KeyChanged != c.newKey ||
 			rejects != c.newPhrase {
 			t.Errorf("%s: new key %t, new passphrase %t", name, got.KeyChanged, rejects)

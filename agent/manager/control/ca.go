@@ -10,7 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -20,7 +20,7 @@ type Authority interface {
 	// ChangeCA applies the requested change to the CA in c. Its errors say what is wrong with the request.
 	ChangeCA(ctx context.Context, c *state.Cluster, want CAChange) error
 	// ProbeCA reports whether this manager reaches the external CA.
-	ProbeCA(ctx context.Context) ownapi.CAProbe
+	ProbeCA(ctx context.Context) api.CAProbe
 }
 
 // CAChange is a requested change of the CA.

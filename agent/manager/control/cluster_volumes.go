@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
@@ -160,13 +160,13 @@ func placesOf(v state.View, c *state.ClusterVolume) string {
 }
 
 // swarmVolumesOf lists the cluster volumes for GET /meshswarm/volumes.
-func swarmVolumesOf(v state.View, f filters.Args) []ownapi.SwarmVolume {
-	var out []ownapi.SwarmVolume
+func swarmVolumesOf(v state.View, f filters.Args) []api.SwarmVolume {
+	var out []api.SwarmVolume
 	for _, c := range v.ClusterVolumes() {
 		if !MatchVolume(f, c) {
 			continue
 		}
-		x := ownapi.SwarmVolume{EngineVolume: state.EngineVolume{Volume: *ToVolume(c)}, Node: placesOf(v, c)}
+		x := api.SwarmVolume{EngineVolume: state.EngineVolume{Volume: *ToVolume(c)}, Node: placesOf(v, c)}
 		for _, t := range v.Tasks() {
 			if !state.Terminal(t.Status.State) &&
 				slices.ContainsFunc(t.Volumes, func(u state.VolumeUse) bool { return u.ID == c.ID }) {

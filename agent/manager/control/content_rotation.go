@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
@@ -29,7 +29,7 @@ func (r request) rotateContent(k state.Kind) (any, error) {
 		return nil, err
 	}
 
-	answer := ownapi.RotateResponse{ID: state.NewID()}
+	answer := api.RotateResponse{ID: state.NewID()}
 	err = r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old, err := findRotatable(v, k, r.object)
 		if err != nil {
@@ -191,5 +191,5 @@ func (r request) wasRotated() (any, error) {
 	}
 
 	c := r.view.Cluster()
-	return ownapi.SecretComparison{Same: c != nil && c.Rotated.Has(name, data)}, nil
+	return api.SecretComparison{Same: c != nil && c.Rotated.Has(name, data)}, nil
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
@@ -91,7 +91,7 @@ func (m *model) deploy(version int) {
 func (m *model) rollBack() {
 	good := slices.DeleteFunc(m.history(), func(d *state.Deploy) bool { return !deploy.Worked(d) })
 	d := good[m.rand.IntN(len(good))]
-	r := ownapi.DeployRequest{Restores: d.Number, Safe: true, Prune: true, Services: d.Services[:len(d.Run.Listed)]}
+	r := api.DeployRequest{Restores: d.Number, Safe: true, Prune: true, Services: d.Services[:len(d.Run.Listed)]}
 	for _, s := range r.Services {
 		r.Listed = append(r.Listed, state.ListedService{Name: s.Spec.Name})
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -137,7 +137,7 @@ func (d *deployRunner) step(ctx context.Context, c Cluster, stack string) (moved
 	running := result.Deploys[0]
 	before := history[slices.IndexFunc(history, func(h *state.Deploy) bool { return h.Number == running.Number })]
 	entry := d.audit.entry(running, sw.Now)
-	var entries []ownapi.AuditEntry
+	var entries []api.AuditEntry
 	for _, a := range result.Actions {
 		warnings, refusal := d.try(draft, a, before)
 		switch {

@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	gocmp "github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
@@ -102,7 +102,7 @@ func (w *world) command(line string) (results []string) {
 	var err error
 	switch words[0] {
 	case "deploy", "submit":
-		var p ownapi.DeployProgress
+		var p api.DeployProgress
 		p, err = w.submit(services, words[1:]...)
 		if last := w.history(); err == nil && (p.Number != last[len(last)-1].Number || p.Phase != state.PhaseQueued) {
 			results = append(results, fmt.Sprintf("deploy %d: %s", p.Number, p.Phase))

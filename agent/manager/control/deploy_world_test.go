@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/sched"
@@ -69,7 +69,7 @@ func newWorld(t testing.TB) *world {
 	w := &world{t: t, store: state.New(), hooks: map[string]string{}}
 	w.proposer = rafttest.NewProposer(w.store)
 	w.backend = &Backend{Node: worldNode{w: w}, Now: time.Now, Submitted: make(chan struct{}, 1)}
-	w.backend.AskRefusals = func(context.Context, *state.Node, string) ([]ownapi.RefusedDestination, error) {
+	w.backend.AskRefusals = func(context.Context, *state.Node, string) ([]api.RefusedDestination, error) {
 		return nil, nil
 	}
 	ops := []state.Op{{Action: state.Create, Object: &state.Cluster{
@@ -249,7 +249,7 @@ func (w *world) checkHooks() {
 }
 
 // parseServices reads services like "web=app:1 site=a.test:80; db=pg:1 volume=data".
-func parseServices(text string) (r ownapi.DeployRequest, err error) {
+func parseServices(text string) (r api.DeployRequest, err error) {
 	for line := range strings.SplitSeq(text, ";") {
 		words := strings.Fields(line)
 		name, image, _ := strings.Cut(words[0], "=")
@@ -346,7 +346,7 @@ func loginOf(user string) string {
 }
 
 // submit submits a safe deploy, unless the options say otherwise.
-func (w *world) submit(services string, options ...string) (ownapi.DeployProgress, error) {
+func (w *world) submit(services string, options ...string) (api.DeployProgress, error) {
 	w.t.Helper()
 	r, err := parseServices(services)
 	w.must(err)

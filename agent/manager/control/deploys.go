@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
@@ -56,19 +56,19 @@ func (r request) submitDeploy() (any, error) {
 	if err := httputils.CheckForJSON(r.Request); err != nil {
 		return nil, err
 	}
-	body, err := jsonbody.Hold(r.Request, ownapi.MaxDeployRequest) // httputils.ReadJSON would make two more copies
+	body, err := jsonbody.Hold(r.Request, api.MaxDeployRequest) // httputils.ReadJSON would make two more copies
 	if err != nil {
 		return nil, err
 	}
 
-	var req ownapi.DeployRequest
+	var req api.DeployRequest
 	if err := json.Unmarshal(body, &req); err != nil {
 		return nil, apierr.Invalid("invalid JSON: %w", err)
 	}
 
 	query := r.URL.Query()
 	by := submitter{
-		who: query.Get(ownapi.ParamUser), via: query.Get(ownapi.ParamVia), from: query.Get(ownapi.ParamAddr),
+		who: query.Get(api.ParamUser), via: query.Get(api.ParamVia), from: query.Get(api.ParamAddr),
 	}
 	return r.forClient(r.Request).submit(r.object, by, req)
 }
@@ -76,7 +76,7 @@ func (r request) submitDeploy() (any, error) {
 // submit validates a deploy and appends it to the stack's history, from which RunDeploys carries it out. A repeated or
 // needless request adds no entry. A first deploy that changes existing services is preceded by an entry that records
 // them as they were found.
-func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (p ownapi.DeployProgress, err error) {
+func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p api.DeployProgress, err error) {
 	if err := cmp.Or(checkRequest(stack, req), checkRecord(req.Record)); err != nil {
 		return p, err
 	}
@@ -166,7 +166,7 @@ func isNeedless(last, planned *state.Deploy, sw *deploy.Swarm) bool {
 }
 
 // checkRequest refuses a request that the steps could not handle. Each step validates its own spec.
-func checkRequest(stack string, req ownapi.DeployRequest) error {
+func checkRequest(stack string, req api.DeployRequest) error {
 	if err := checkEntry(stack, req.Services); err != nil {
 		return err
 	}
@@ -272,16 +272,16 @@ func noteSecrets(v state.View, d *state.Deploy) {
 // deployProgress returns the progress of one deploy, for clients that poll it.
 func (r request) deployProgress() (any, error) {
 	query := r.URL.Query()
-	number, err := strconv.ParseUint(query.Get(ownapi.ParamNumber), 10, 31)
+	number, err := strconv.ParseUint(query.Get(api.ParamNumber), 10, 31)
 	if err != nil {
-		return nil, apierr.Invalid("the parameter %s must be the number of a deploy", ownapi.ParamNumber)
+		return nil, apierr.Invalid("the parameter %s must be the number of a deploy", api.ParamNumber)
 	}
 	if number == 0 {
-		return ownapi.DeployProgress{}, nil
+		return api.DeployProgress{}, nil
 	}
-	from, err := strconv.ParseUint(cmp.Or(query.Get(ownapi.ParamFrom), "0"), 10, 31)
+	from, err := strconv.ParseUint(cmp.Or(query.Get(api.ParamFrom), "0"), 10, 31)
 	if err != nil {
-		return nil, apierr.Invalid("the parameter %s must be the index of a message", ownapi.ParamFrom)
+		return nil, apierr.Invalid("the parameter %s must be the index of a message", api.ParamFrom)
 	}
 	history := r.view.Deploys(r.object)
 	for _, d := range history {
@@ -289,7 +289,7 @@ func (r request) deployProgress() (any, error) {
 			continue
 		}
 		var sw *deploy.Swarm
-		if query.Has(ownapi.ParamServices) {
+		if query.Has(api.ParamServices) {
 			sw = r.stackView(r.view, r.object)
 		}
 		p := deploy.Progress(d, sw, int(from))
@@ -304,7 +304,7 @@ func (r request) deployProgress() (any, error) {
 
 // FailedDeploys returns each stack's last deploy if it failed and none of the stack's services has changed since. It
 // leaves out stopped stacks.
-func FailedDeploys(v state.View) (failed []ownapi.FailedDeploy) {
+func FailedDeploys(v state.View) (failed []api.FailedDeploy) {
 	changed := map[string]uint64{}
 	for _, s := range v.Services() {
 		if s.StackState() == state.StackStopped {
@@ -323,7 +323,7 @@ func FailedDeploys(v state.View) (failed []ownapi.FailedDeploy) {
 		if !hasServices || changedSince {
 			continue
 		}
-		f := ownapi.FailedDeploy{
+		f := api.FailedDeploy{
 			Stack: d.Stack, Number: d.Number, Service: d.Run.Failure.Service, Undone: d.Run.Undone,
 			CanRollBack: slices.ContainsFunc(history, deploy.Worked),
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/server/httpstatus"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -22,7 +22,7 @@ const (
 
 // AuditDeploys makes RunDeploys call write for each object that a deploy changes. The entries are those that a client
 // would cause by making the same changes itself. Call it before b is used.
-func AuditDeploys(b *Backend, write func(ownapi.AuditEntry)) { b.audit = &deployAudit{write: write} }
+func AuditDeploys(b *Backend, write func(api.AuditEntry)) { b.audit = &deployAudit{write: write} }
 
 // submitter is who has submitted a deploy. The fields are those of an audit entry.
 type submitter struct{ who, via, from string }
@@ -36,7 +36,7 @@ type submission struct {
 // deployAudit writes the audit entries of deploys. A stored deploy has only its user's name, so the rest of the
 // submitter is kept here, and is lost with the leader. A nil deployAudit does nothing.
 type deployAudit struct {
-	write func(ownapi.AuditEntry)
+	write func(api.AuditEntry)
 
 	mu          sync.Mutex
 	submissions []*submission
@@ -76,8 +76,8 @@ func (a *deployAudit) drop(matches func(*submission) bool) {
 
 // entry returns an entry with the submitter of a deploy. If requests from several addresses have competed for the
 // deploy's number, it names no address.
-func (a *deployAudit) entry(d *state.Deploy, at time.Time) ownapi.AuditEntry {
-	e := ownapi.AuditEntry{Time: at, Who: d.User, Via: viaDeploy}
+func (a *deployAudit) entry(d *state.Deploy, at time.Time) api.AuditEntry {
+	e := api.AuditEntry{Time: at, Who: d.User, Via: viaDeploy}
 	if a == nil {
 		return e
 	}
@@ -97,7 +97,7 @@ func (a *deployAudit) entry(d *state.Deploy, at time.Time) ownapi.AuditEntry {
 	return e
 }
 
-func (a *deployAudit) record(entries ...ownapi.AuditEntry) {
+func (a *deployAudit) record(entries ...api.AuditEntry) {
 	if a == nil {
 		return
 	}
@@ -107,7 +107,7 @@ func (a *deployAudit) record(entries ...ownapi.AuditEntry) {
 }
 
 // withAction completes an entry with the name and the status that the action's route has. refusal may be nil.
-func withAction(e ownapi.AuditEntry, a deploy.Action, refusal error) ownapi.AuditEntry {
+func withAction(e api.AuditEntry, a deploy.Action, refusal error) api.AuditEntry {
 	e.Action = a.Kind + " " + a.Do
 	e.Object = a.Name
 	e.Status = http.StatusOK

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
-func (w *world) audit(e ownapi.AuditEntry) {
+func (w *world) audit(e api.AuditEntry) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	line := fmt.Sprintf("%s %s[%s]: %s %s %d", e.Who, e.Via, e.From, e.Action, e.Object, e.Status)
@@ -33,7 +33,7 @@ func TestAuditNamesNoWrongAddress(t *testing.T) {
 	d := &state.Deploy{Stack: testStack, Number: 1, User: ada.who}
 	want := func(when, via, from string) {
 		t.Helper()
-		if e := a.entry(d, time.Time{}); e != (ownapi.AuditEntry{Who: ada.who, Via: via, From: from}) {
+		if e := a.entry(d, time.Time{}); e != (api.AuditEntry{Who: ada.who, Via: via, From: from}) {
 			t.Errorf("%s: %+v", when, e)
 		}
 	}

@@ -10,11 +10,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 const (
@@ -100,7 +99,7 @@ func (d *discarder) unexamined(all []leftover) map[string][]leftover {
 
 // examine asks a node to delete a leftover if it has only the files of a project.
 func (d *discarder) examine(ctx context.Context, c Cluster, l leftover) {
-	req := state.VolumeRequest{Do: stackvolume.VolumesDropUnchanged, Name: l.name, Stack: l.stack, ID: l.id}
+	req := state.VolumeRequest{Do: state.VolumesDropUnchanged, Name: l.name, Stack: l.stack, ID: l.id}
 	answer, err := askToDelete(ctx, c, l.nodeID, req)
 	if err != nil && ctx.Err() == nil {
 		d.log.Warn("a removed stack's volume stays, although it may be unchanged", "node", l.nodeID, "volume", l.name,
@@ -119,7 +118,7 @@ func askToDelete(ctx context.Context, c Cluster, nodeID string, req state.Volume
 
 // discard asks a node to delete a volume, and stores the outcome.
 func (b *Backend) discard(ctx context.Context, c Cluster, nodeID string, d state.Discard) error {
-	req := state.VolumeRequest{Do: stackvolume.VolumesDiscard, Name: d.Name, Stack: d.Stack, ID: d.ID}
+	req := state.VolumeRequest{Do: state.VolumesDiscard, Name: d.Name, Stack: d.Stack, ID: d.ID}
 	answer, err := askToDelete(ctx, c, nodeID, req)
 	next := d
 	next.Done, next.Err = err == nil && len(answer.Users) == 0, ""
@@ -162,11 +161,11 @@ func leftovers(v state.View) (found []leftover) {
 }
 
 // Discards returns the volumes that nodes have yet to delete.
-func Discards(v state.View) (all []ownapi.NodeDiscard) {
+func Discards(v state.View) (all []api.NodeDiscard) {
 	for _, n := range v.Nodes() {
 		for _, d := range n.Discards {
 			if !d.Done {
-				all = append(all, ownapi.NodeDiscard{NodeID: n.ID, Name: d.Name, Err: d.Err})
+				all = append(all, api.NodeDiscard{NodeID: n.ID, Name: d.Name, Err: d.Err})
 			}
 		}
 	}

@@ -3,7 +3,7 @@ package control
 import (
 	"maps"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/state"
@@ -85,7 +85,7 @@ func checkDNSSites(v state.View, s *state.Service) error {
 }
 
 // describeRecords adds the addresses of a host's records to s, and returns their problem, if they have one.
-func describeRecords(s *ownapi.Site, r state.HostRecords) reason.Message {
+func describeRecords(s *api.Site, r state.HostRecords) reason.Message {
 	if r.Unused.IsZero() {
 		for _, a := range r.Addresses {
 			s.Addresses = append(s.Addresses, a.String())

@@ -36,9 +36,9 @@
 // Job slots are numbered from 1, like those of services. Only a task list with Docker's hidden _up-to-date filter
 // numbers them from 0, because the docker command's job display relies on that.
 //
-// The package does not forward requests to the leader (agent/apiserver), does not decide what runs where (sched), does not
-// move nodes in or out of the swarm (package agent does that, behind LocalNode) and does not fetch logs (agent/manager/dispatch
-// and agent/rpc do that, behind Cluster).
+// The package does not forward requests to the leader (agent/apiserver), does not decide what runs where (sched), does
+// not move nodes in or out of the swarm (package agent does that, behind LocalNode) and does not fetch logs
+// (agent/manager/dispatch and agent/rpc do that, behind Cluster).
 //
 // Everything exported is safe for concurrent use. A log stream has a goroutine for each task, which ends with the
 // request. Only EventBuffer and RunDeploys have state.

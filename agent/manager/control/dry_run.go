@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
@@ -16,8 +16,8 @@ import (
 )
 
 // DryRun makes changes on a copy of the swarm's state, and reports which are rejected.
-func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error) {
-	answer := ownapi.DryRunResponse{Refused: []ownapi.Refusal{}}
+func (b *Backend) DryRun(req api.DryRunRequest) (api.DryRunResponse, error) {
+	answer := api.DryRunResponse{Refused: []api.Refusal{}}
 	cluster, err := b.Manager()
 	if err != nil {
 		return answer, err
@@ -34,7 +34,7 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 			continue
 		}
 		if err := trial.dryRun(c); err != nil {
-			answer.Refused = append(answer.Refused, ownapi.NewRefusal(i, err))
+			answer.Refused = append(answer.Refused, api.NewRefusal(i, err))
 		}
 	}
 	if len(answer.Refused) == 0 { // otherwise the copy lacks some new specs
@@ -45,7 +45,7 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 
 // catchUp adjusts a change to the stack's current objects, and reports whether it is still needed. A service is updated
 // if it exists by now, and created otherwise.
-func catchUp(v state.View, stack string, c *ownapi.Change) (needed bool) {
+func catchUp(v state.View, stack string, c *api.Change) (needed bool) {
 	if c.Do == deploy.Remove {
 		s := v.Service(c.ID)
 		return s != nil && visibleService(s)
@@ -101,7 +101,7 @@ func (c *trialCluster) Propose(_ context.Context, b state.Batch) (uint64, error)
 }
 
 // dryRun makes a change on the trial copy.
-func (b *Backend) dryRun(c ownapi.Change) error {
+func (b *Backend) dryRun(c api.Change) error {
 	switch c.Do + " " + c.Kind {
 	case "create network":
 		return dryRunWith(c, func(req network.CreateRequest) error {
@@ -146,7 +146,7 @@ func (b *Backend) dryRun(c ownapi.Change) error {
 	return apierr.Invalid("a dry run cannot %s a %s", c.Do, c.Kind)
 }
 
-func dryRunWith[T any](c ownapi.Change, do func(T) error) error {
+func dryRunWith[T any](c api.Change, do func(T) error) error {
 	var spec T
 	if err := json.Unmarshal(c.Spec, &spec); err != nil {
 		return apierr.Invalid("%s of a %s: %w", c.Do, c.Kind, err)

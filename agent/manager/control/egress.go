@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // This file checks a service's egress list. Nodes enforce the list, and egress_refusals.go asks them what they have
@@ -38,7 +38,7 @@ func whyNotConfinable(spec *swarm.ServiceSpec) string {
 		return ""
 	}
 	for _, server := range c.DNSConfig.Nameservers { // the node itself asks them
-		if a, err := netip.ParseAddr(server); err == nil && !egresslist.IsPublic(a) {
+		if a, err := netip.ParseAddr(server); err == nil && !egress.IsPublic(a) {
 			return "the DNS server " + server
 		}
 	}
@@ -47,13 +47,13 @@ func whyNotConfinable(spec *swarm.ServiceSpec) string {
 
 // confinedEgressWarning names the entries of a service's list that its stack's confinement overrules.
 func confinedEgressWarning(s *state.Service) []string {
-	list := egresslist.In(s.Spec.Labels)
+	list := egress.In(s.Spec.Labels)
 	if list == nil || !s.Confinement.PublicOnly {
 		return nil
 	}
 	var private []string
 	for _, e := range list.Entries() {
-		if e.Subnet.Bits() > 0 && !egresslist.IsPublic(e.Subnet.Addr()) {
+		if e.Subnet.Bits() > 0 && !egress.IsPublic(e.Subnet.Addr()) {
 			private = append(private, e.String())
 		}
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // refusalMargin is how long before a deploy a refusal may have happened, and still be named in its failure.
@@ -32,7 +32,7 @@ const (
 	maxRefusedInNote = 8
 )
 
-// serviceEgress answers ownapi.PathEgress.
+// serviceEgress answers api.PathEgress.
 func (r request) serviceEgress() (any, error) {
 	s, err := FindService(r.view, r.object)
 	if err != nil {
@@ -42,11 +42,11 @@ func (r request) serviceEgress() (any, error) {
 }
 
 // egressOf asks the nodes about a service.
-func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) ownapi.Egress {
-	e := ownapi.Egress{List: s.Spec.Labels[egresslist.Label], PublicOnly: s.Confinement.PublicOnly}
+func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) api.Egress {
+	e := api.Egress{List: s.Spec.Labels[egress.Label], PublicOnly: s.Confinement.PublicOnly}
 	all, unanswered := b.askNodes(ctx, v, s)
 
-	var unlisted []ownapi.RefusedDestination
+	var unlisted []api.RefusedDestination
 	e.Machine, unlisted = machinePorts(all)
 	if e.List == "" && !e.PublicOnly {
 		return e
@@ -54,7 +54,7 @@ func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) 
 
 	e.Unanswered = unanswered
 	e.Refused = mergeRefusals(unlisted)
-	list := egresslist.In(s.Spec.Labels)
+	list := egress.In(s.Spec.Labels)
 	for i, r := range e.Refused {
 		entry, ok := entryFor(r)
 		if e.PublicOnly {
@@ -70,11 +70,11 @@ func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) 
 // askNodes returns the nodes' records of a service, and the names of the nodes that have not answered.
 func (b *Backend) askNodes(
 	ctx context.Context, v state.View, s *state.Service,
-) (all []ownapi.RefusedDestination, unanswered []string) {
+) (all []api.RefusedDestination, unanswered []string) {
 	ctx, cancel := context.WithTimeout(ctx, refusalsWait)
 	defer cancel()
 	nodes := nodesToAsk(v, s)
-	answers, answered := make([][]ownapi.RefusedDestination, len(nodes)), make([]bool, len(nodes))
+	answers, answered := make([][]api.RefusedDestination, len(nodes)), make([]bool, len(nodes))
 	var asking errgroup.Group
 	asking.SetLimit(maxAskedAtOnce)
 	for i, n := range nodes {
@@ -115,7 +115,7 @@ func nodesToAsk(v state.View, s *state.Service) (nodes []*state.Node) {
 }
 
 // mergeRefusals adds up the nodes' counts, and returns the latest destinations. It makes their texts safe to print.
-func mergeRefusals(all []ownapi.RefusedDestination) (merged []ownapi.RefusedDestination) {
+func mergeRefusals(all []api.RefusedDestination) (merged []api.RefusedDestination) {
 	printable := func(text string, limit int) string {
 		return strings.Map(func(r rune) rune {
 			if r <= ' ' || r > '~' {
@@ -124,10 +124,10 @@ func mergeRefusals(all []ownapi.RefusedDestination) (merged []ownapi.RefusedDest
 			return r
 		}, text[:min(len(text), limit)])
 	}
-	slices.SortStableFunc(all, func(a, b ownapi.RefusedDestination) int { return b.Last.Compare(a.Last) })
-	index := map[ownapi.RefusedDestination]int{}
+	slices.SortStableFunc(all, func(a, b api.RefusedDestination) int { return b.Last.Compare(a.Last) })
+	index := map[api.RefusedDestination]int{}
 	for _, r := range all {
-		key := ownapi.RefusedDestination{Host: printable(r.Host, 255), Port: r.Port, Protocol: printable(r.Protocol, 8)}
+		key := api.RefusedDestination{Host: printable(r.Host, 255), Port: r.Port, Protocol: printable(r.Protocol, 8)}
 		if i, found := index[key]; found {
 			merged[i].Count += r.Count
 		} else if len(merged) < maxRefused {
@@ -142,8 +142,8 @@ func mergeRefusals(all []ownapi.RefusedDestination) (merged []ownapi.RefusedDest
 
 // entryFor returns the entry for exactly one destination. A task can look up any text, so a name that would be read as
 // a wildcard, a subnet or a keyword gets none.
-func entryFor(r ownapi.RefusedDestination) (_ egresslist.Entry, ok bool) {
-	e, err := egresslist.ParseEntry(r.Host)
+func entryFor(r api.RefusedDestination) (_ egress.Entry, ok bool) {
+	e, err := egress.ParseEntry(r.Host)
 	e.First, e.Last = r.Port, r.Port
 	addr, _ := netip.ParseAddr(r.Host)
 	isName := e.Name != "" && strings.EqualFold(e.Name, strings.TrimSuffix(r.Host, ".")) && e.Name[0] != '*'
@@ -152,9 +152,9 @@ func entryFor(r ownapi.RefusedDestination) (_ egresslist.Entry, ok bool) {
 }
 
 // helpsWhenConfined reports whether the service's own list has refused an entry's destination, and not the confinement.
-func helpsWhenConfined(own *egresslist.List, e egresslist.Entry) bool {
-	to := egresslist.Target{Addr: e.Subnet.Addr(), Port: e.First, Public: true}
-	mayBePublic := e.Name != "" || egresslist.IsPublic(to.Addr)
+func helpsWhenConfined(own *egress.List, e egress.Entry) bool {
+	to := egress.Target{Addr: e.Subnet.Addr(), Port: e.First, Public: true}
+	mayBePublic := e.Name != "" || egress.IsPublic(to.Addr)
 	return mayBePublic && !own.Allows(to) && !own.AllowsAs(e.Name, to)
 }
 
@@ -168,12 +168,12 @@ func (b *Backend) noteRefusals(ctx context.Context, v state.View, d *state.Deplo
 	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
 	defer cancel()
 
-	egress := b.egressOf(ctx, v, s)
-	refused := slices.DeleteFunc(egress.Machine, func(p ownapi.MachinePort) bool { return p.StillOpen })
+	list := b.egressOf(ctx, v, s)
+	refused := slices.DeleteFunc(list.Machine, func(p api.MachinePort) bool { return p.StillOpen })
 	noteMachinePorts(d, s, refused)
 
 	var texts []string
-	for _, r := range egress.Refused {
+	for _, r := range list.Refused {
 		text := cmp.Or(r.Entry, r.Host)
 		if !r.Last.Before(d.CreatedAt.Add(-refusalMargin)) && !slices.Contains(texts, text) {
 			texts = append(texts, text)

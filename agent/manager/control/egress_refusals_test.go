@@ -11,15 +11,15 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // refusingSwarm has the service web, two nodes that answer with the same refusals, and two that do not answer.
-func refusingSwarm(list string, refused ...ownapi.RefusedDestination) (*Backend, state.View, *state.Service) {
+func refusingSwarm(list string, refused ...api.RefusedDestination) (*Backend, state.View, *state.Service) {
 	s := &state.Service{ID: "web"}
-	s.Spec.Name, s.Spec.Labels = "web", map[string]string{egresslist.Label: list}
+	s.Spec.Name, s.Spec.Labels = "web", map[string]string{egress.Label: list}
 	objects := []state.Object{s, &state.Task{ID: "task", ServiceID: s.ID, NodeID: "down"}}
 	for _, id := range []string{"a", "b", "down", "gone", "silent"} {
 		n := &state.Node{ID: id}
@@ -29,7 +29,7 @@ func refusingSwarm(list string, refused ...ownapi.RefusedDestination) (*Backend,
 		}
 		objects = append(objects, n)
 	}
-	b := &Backend{AskRefusals: func(_ context.Context, n *state.Node, _ string) ([]ownapi.RefusedDestination, error) {
+	b := &Backend{AskRefusals: func(_ context.Context, n *state.Node, _ string) ([]api.RefusedDestination, error) {
 		if n.ID == "silent" {
 			return nil, errors.New("no answer")
 		}
@@ -53,7 +53,7 @@ func TestEntriesForRefusals(t *testing.T) {
 		{"a.example:80 0 dns", "", ""},
 		{"a\x1b[2J.example 0 dns", "", ""},
 	} {
-		r := ownapi.RefusedDestination{Count: 3}
+		r := api.RefusedDestination{Count: 3}
 		if _, err := fmt.Sscan(c.refused, &r.Host, &r.Port, &r.Protocol); err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +73,7 @@ func TestEntriesForRefusals(t *testing.T) {
 
 // No entry opens the private address of a name to a confined stack.
 func TestNoEntryForPrivateName(t *testing.T) {
-	nas := ownapi.RefusedDestination{Host: "nas.example", Addr: "10.0.0.1", Private: true, Port: 80, Protocol: "tcp"}
+	nas := api.RefusedDestination{Host: "nas.example", Addr: "10.0.0.1", Private: true, Port: 80, Protocol: "tcp"}
 	b, v, s := refusingSwarm("listed.example", nas)
 	for _, want := range []string{"nas.example:80", ""} {
 		if got := b.egressOf(t.Context(), v, s).Refused[0]; got.Entry != want || got.Addr != nas.Addr || !got.Private {
@@ -85,8 +85,8 @@ func TestNoEntryForPrivateName(t *testing.T) {
 
 func TestFailedDeployNamesItsRefusals(t *testing.T) {
 	now := time.Now()
-	b, v, _ := refusingSwarm("none", ownapi.RefusedDestination{Host: "old.example", Last: now.Add(-time.Hour)},
-		ownapi.RefusedDestination{Host: "10.0.0.1", Port: 5432, Protocol: "tcp", Last: now})
+	b, v, _ := refusingSwarm("none", api.RefusedDestination{Host: "old.example", Last: now.Add(-time.Hour)},
+		api.RefusedDestination{Host: "10.0.0.1", Port: 5432, Protocol: "tcp", Last: now})
 	d := &state.Deploy{Run: &state.DeployRun{Failure: &state.DeployFailure{Service: "web"}}}
 	d.CreatedAt = now
 	b.noteRefusals(t.Context(), v, d)

@@ -6,14 +6,14 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // createFiles makes a files task, through which `meshswarm cp` reaches the volumes of a replica that does not run.
 func (r request) createFiles() (any, error) {
-	var spec ownapi.FilesSpec
+	var spec api.FilesSpec
 	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
 		return nil, err
 	}
@@ -34,10 +34,10 @@ func (r request) createFiles() (any, error) {
 		t.Slot, t.NodeID = place.Slot, nodeOfReplica(v, s, place)
 		return []state.Op{{Action: state.Create, Object: rev}, {Action: state.Create, Object: t}}, nil
 	})
-	return ownapi.OneOff{TaskID: id}, err
+	return api.OneOff{TaskID: id}, err
 }
 
-// findReplica returns the place for ownapi.FilesSpec.Replica.
+// findReplica returns the place for api.FilesSpec.Replica.
 func findReplica(v state.View, s *state.Service, replica string) (state.Place, error) {
 	if s.Spec.Mode.Global != nil || s.Spec.Mode.GlobalJob != nil {
 		return findGlobalReplica(v, s, replica)

@@ -9,10 +9,10 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/opencontainers/go-digest"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 	// maxExpiredImages limits how many records one change removes.
 	maxExpiredImages = 50
 	// maxImageNames limits each list and map of a record.
-	maxImageNames = 2 * ownapi.MaxBuildNames
+	maxImageNames = 2 * api.MaxBuildNames
 )
 
 // imageOrigins is the order in which an image keeps its origins. What a user has made comes first, so that it is never
@@ -33,9 +33,9 @@ var imageOrigins = []state.ImageOrigin{
 	state.ImageBuilt, state.ImageLoaded, state.ImageDeployBuilt, state.ImagePulled, state.ImageFound,
 }
 
-// recordImage answers ownapi.PathRecordImage.
+// recordImage answers api.PathRecordImage.
 func (r request) recordImage() (any, error) {
-	var event ownapi.ImageEvent
+	var event api.ImageEvent
 	if err := httputils.ReadJSON(r.Request, &event); err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (r request) recordImage() (any, error) {
 }
 
 // imageOps returns the changes of the records for an event. They also remove records that have expired.
-func imageOps(v state.View, event ownapi.ImageEvent, now time.Time) (ops []state.Op) {
+func imageOps(v state.View, event api.ImageEvent, now time.Time) (ops []state.Op) {
 	news := event.Image
 	taken := slices.AppendSeq(slices.Clone(event.Untagged), maps.Keys(news.Tags))
 	record, isNew := &state.Image{ID: news.ID, Origin: news.Origin}, true
@@ -78,7 +78,7 @@ func imageOps(v state.View, event ownapi.ImageEvent, now time.Time) (ops []state
 	} else {
 		ops = append(ops, updateOp(record))
 	}
-	isNewTag := func(tag string) bool { return v.Image(tag) == nil && !stackimage.IsUnique(tag, news.ID) }
+	isNewTag := func(tag string) bool { return v.Image(tag) == nil && !imagename.IsUnique(tag, news.ID) }
 	if slices.ContainsFunc(taken, isNewTag) {
 		// Of two changes that give a new tag to different images, the second must be decided again.
 		ops = append(ops, updateOp(v.Cluster().Clone()))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -40,7 +40,7 @@ func (s *imageStore) propose(ops []state.Op) error {
 func imageID(n int) string { return fmt.Sprintf("sha256:%064d", n) }
 
 func (s *imageStore) opsFor(n int, origin state.ImageOrigin, tag string) []state.Op {
-	return imageOps(s.View(), ownapi.ImageEvent{Image: state.Image{
+	return imageOps(s.View(), api.ImageEvent{Image: state.Image{
 		ID: imageID(n), Origin: origin, NodeID: "node", At: s.now, Names: []string{tag},
 		Tags: map[string]time.Time{tag: s.now},
 	}}, s.now)

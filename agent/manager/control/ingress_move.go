@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
@@ -105,7 +105,7 @@ func inUpdateState(s *state.Service, states ...swarm.UpdateState) bool {
 
 // moveIngress starts or continues moving the ingress network to another subnet, and reports what is left to move.
 func (r request) moveIngress() (any, error) {
-	var move ownapi.IngressMove
+	var move api.IngressMove
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old := ingressNetwork(v)
 		if old == nil || old.IPAM == nil {
@@ -115,7 +115,7 @@ func (r request) moveIngress() (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		move = ownapi.IngressMove{}
+		move = api.IngressMove{}
 		for _, p := range validate.SubnetsOf(n.IPAM) {
 			if n.Leaves(p) {
 				move.Leaving = append(move.Leaving, p.String())
@@ -130,7 +130,7 @@ func (r request) moveIngress() (any, error) {
 
 // replaceLeaving returns the ops that replace the tasks in the subnets which n leaves, as a rebalance does: by the
 // rules of each service's updates, and without a new spec. It notes the services in move.
-func (r request) replaceLeaving(v state.View, n *state.Network, move *ownapi.IngressMove) (ops []state.Op) {
+func (r request) replaceLeaving(v state.View, n *state.Network, move *api.IngressMove) (ops []state.Op) {
 	note := func(list *[]string, text string) {
 		if !slices.Contains(*list, text) {
 			*list = append(*list, text)
@@ -192,7 +192,7 @@ func routesOf(v state.View) map[netip.Prefix][]Router {
 }
 
 // SwarmOverlaps returns the overlaps of all networks and the mesh with the routes of all nodes.
-func SwarmOverlaps(v state.View) []ownapi.Overlap {
+func SwarmOverlaps(v state.View) []api.Overlap {
 	var networks []state.AssignedNetwork
 	for _, n := range v.Networks() {
 		if visibleNetwork(n) {
@@ -210,23 +210,23 @@ func SwarmOverlaps(v state.View) []ownapi.Overlap {
 // Overlaps returns one Overlap for each subnet of the networks and the mesh that a route overlaps, ordered by network.
 func Overlaps(
 	networks []state.AssignedNetwork, mesh netip.Prefix, routes map[netip.Prefix][]Router,
-) (out []ownapi.Overlap) {
+) (out []api.Overlap) {
 	sorted := slices.SortedFunc(maps.Keys(routes), func(a, b netip.Prefix) int {
 		return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits())
 	})
 	for _, n := range networks {
 		for _, p := range n.Subnets {
 			if i := slices.IndexFunc(sorted, p.Overlaps); i >= 0 {
-				out = append(out, ownapi.Overlap{Network: n.Name, Ingress: n.Ingress, Subnet: p.String(),
+				out = append(out, api.Overlap{Network: n.Name, Ingress: n.Ingress, Subnet: p.String(),
 					Node: routes[sorted[i]][0].Name, Route: sorted[i].String()})
 			}
 		}
 	}
-	slices.SortStableFunc(out, func(a, b ownapi.Overlap) int { return cmp.Compare(a.Network, b.Network) })
-	var worst *ownapi.Overlap
+	slices.SortStableFunc(out, func(a, b api.Overlap) int { return cmp.Compare(a.Network, b.Network) })
+	var worst *api.Overlap
 	for _, route := range slices.DeleteFunc(sorted, func(p netip.Prefix) bool { return !p.Overlaps(mesh) }) {
 		for _, r := range routes[route] {
-			o := ownapi.Overlap{Subnet: mesh.String(), Node: r.Name, Route: route.String()}
+			o := api.Overlap{Subnet: mesh.String(), Node: r.Name, Route: route.String()}
 			if route.Contains(r.Mesh) {
 				o.Hidden = r.Mesh.String()
 				return append(out, o)

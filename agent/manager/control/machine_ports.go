@@ -6,10 +6,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 	"github.com/meshswarm/meshswarm/state/feature"
 )
 
@@ -23,7 +23,7 @@ func machineEntries(spec *swarm.ServiceSpec) []string {
 	if c == nil {
 		return nil
 	}
-	return egresslist.MachineEntries(egresslist.In(spec.Labels), c.Hosts, state.NameServers(c))
+	return egress.MachineEntries(egress.In(spec.Labels), c.Hosts, state.NameServers(c))
 }
 
 // approvedOf returns a service's approved entries. One that is still open keeps what it has.
@@ -144,9 +144,9 @@ func closeMachine(old *state.Service, spec *swarm.ServiceSpec, done *state.Deplo
 }
 
 // machinePorts separates the ports of their own machines from what a service's tasks were refused by their list.
-func machinePorts(all []ownapi.RefusedDestination) (ports []ownapi.MachinePort, others []ownapi.RefusedDestination) {
+func machinePorts(all []api.RefusedDestination) (ports []api.MachinePort, others []api.RefusedDestination) {
 	for _, r := range all {
-		p := ownapi.MachinePort{Protocol: r.Protocol, Port: r.Port, StillOpen: r.StillOpen}
+		p := api.MachinePort{Protocol: r.Protocol, Port: r.Port, StillOpen: r.StillOpen}
 		switch {
 		case !r.Machine:
 			others = append(others, r)
@@ -158,12 +158,12 @@ func machinePorts(all []ownapi.RefusedDestination) (ports []ownapi.MachinePort, 
 }
 
 // noteMachinePorts tells the user of a failed deploy which ports a service was refused.
-func noteMachinePorts(d *state.Deploy, s *state.Service, ports []ownapi.MachinePort) {
+func noteMachinePorts(d *state.Deploy, s *state.Service, ports []api.MachinePort) {
 	if len(ports) == 0 {
 		return
 	}
 
 	text := fmt.Sprintf("note: service %s was refused %s of its own machine: if it needs that, %s", s.Spec.Name,
-		ownapi.MachinePortsText(ports), ownapi.MachineRemedy(&s.Spec, d.Run.Scope != nil))
+		api.MachinePortsText(ports), api.MachineRemedy(&s.Spec, d.Run.Scope != nil))
 	deploy.Say(d, state.DeployMessage{Note: true, Text: text})
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 	"github.com/meshswarm/meshswarm/state/feature"
 )
 
@@ -34,8 +34,8 @@ func isStillOpen(v state.View, s *state.Service) bool {
 }
 
 // lostPorts returns what the services that are still open would lose with new specs. It asks no node about others.
-func (b *Backend) lostPorts(v state.View, specs ...*swarm.ServiceSpec) []ownapi.LostPorts {
-	lost := make([]ownapi.LostPorts, len(specs))
+func (b *Backend) lostPorts(v state.View, specs ...*swarm.ServiceSpec) []api.LostPorts {
+	lost := make([]api.LostPorts, len(specs))
 	var asking errgroup.Group
 	asking.SetLimit(maxServicesAsked)
 	for i, spec := range specs {
@@ -44,10 +44,10 @@ func (b *Backend) lostPorts(v state.View, specs ...*swarm.ServiceSpec) []ownapi.
 			continue
 		}
 
-		lost[i] = ownapi.LostPorts{Service: spec.Name, Remedy: ownapi.MachineRemedy(spec, b.scope != nil)}
+		lost[i] = api.LostPorts{Service: spec.Name, Remedy: api.MachineRemedy(spec, b.scope != nil)}
 		asking.Go(func() error {
 			used, _ := b.askNodes(context.Background(), v, old) // it has its own time limit
-			lost[i].Ports, _ = machinePorts(slices.DeleteFunc(used, func(r ownapi.RefusedDestination) bool {
+			lost[i].Ports, _ = machinePorts(slices.DeleteFunc(used, func(r api.RefusedDestination) bool {
 				isApproved := b.scope == nil || opensPort(&old.Spec, r)
 				return !r.StillOpen || (isApproved && opensPort(spec, r))
 			}))
@@ -56,26 +56,26 @@ func (b *Backend) lostPorts(v state.View, specs ...*swarm.ServiceSpec) []ownapi.
 	}
 	_ = asking.Wait() // they return no errors
 
-	return slices.DeleteFunc(lost, func(l ownapi.LostPorts) bool { return len(l.Ports) == 0 })
+	return slices.DeleteFunc(lost, func(l api.LostPorts) bool { return len(l.Ports) == 0 })
 }
 
 // opensPort reports whether a spec certainly opens a port of the machine. Only the node knows its other addresses and
 // its names.
-func opensPort(spec *swarm.ServiceSpec, used ownapi.RefusedDestination) bool {
+func opensPort(spec *swarm.ServiceSpec, used api.RefusedDestination) bool {
 	entries := machineEntries(spec)
-	for _, address := range []string{egresslist.HostGateway, used.Host} {
-		if slices.Contains(entries, egresslist.HostEntry(address)) {
+	for _, address := range []string{egress.HostGateway, used.Host} {
+		if slices.Contains(entries, egress.HostEntry(address)) {
 			return true
 		}
 	}
 
 	addr, err := netip.ParseAddr(used.Host)
-	list := egresslist.In(spec.Labels)
-	return err == nil && list != nil && list.Allows(egresslist.Target{Addr: addr, Port: used.Port})
+	list := egress.In(spec.Labels)
+	return err == nil && list != nil && list.Allows(egress.Target{Addr: addr, Port: used.Port})
 }
 
 // dryRunPorts is lostPorts for the listed services of a dry run.
-func (b *Backend) dryRunPorts(before, after state.View, listed []string) []ownapi.LostPorts {
+func (b *Backend) dryRunPorts(before, after state.View, listed []string) []api.LostPorts {
 	var specs []*swarm.ServiceSpec
 	for _, name := range sortedSet(listed) {
 		if s := after.ServiceByName(name); s != nil {
@@ -86,7 +86,7 @@ func (b *Backend) dryRunPorts(before, after state.View, listed []string) []ownap
 }
 
 // checkLostPorts refuses a deploy that would close a port which is in use.
-func (b *Backend) checkLostPorts(req ownapi.DeployRequest) error {
+func (b *Backend) checkLostPorts(req api.DeployRequest) error {
 	if req.ClosesPorts || req.Restores != 0 {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (b *Backend) checkLostPorts(req ownapi.DeployRequest) error {
 }
 
 // mustClose reports whether a deploy has been told to close the machines of a service, so that it is not needless.
-func mustClose(v state.View, req ownapi.DeployRequest) bool {
+func mustClose(v state.View, req api.DeployRequest) bool {
 	return req.ClosesPorts && slices.ContainsFunc(req.Listed, func(l state.ListedService) bool {
 		return isStillOpen(v, v.ServiceByName(l.Name))
 	})

@@ -5,10 +5,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 func TestDeployClosesUsedPortsOnlyOnRequest(t *testing.T) {
@@ -18,7 +18,7 @@ func TestDeployClosesUsedPortsOnlyOnRequest(t *testing.T) {
 			_, err := w.submit(services)
 			wantRefusal(t, services, err, "service web uses port 5432/tcp of its own machine")
 		}
-		answer, err := w.backend.DryRun(ownapi.DryRunRequest{Stack: testStack, Listed: []string{"web"}})
+		answer, err := w.backend.DryRun(api.DryRunRequest{Stack: testStack, Listed: []string{"web"}})
 		if err != nil || len(answer.LostPorts) != 1 || !HasOpenMachines(w.store.View()) {
 			t.Errorf("the dry run answers %+v and %v, want the port of an open machine", answer, err)
 		}
@@ -55,7 +55,7 @@ func TestUpdateAndRollbackLeaveUsedPortsOpen(t *testing.T) {
 }
 
 func TestOpensPort(t *testing.T) {
-	used := ownapi.RefusedDestination{Host: "10.0.0.1", Port: 5432}
+	used := api.RefusedDestination{Host: "10.0.0.1", Port: 5432}
 	for _, c := range []struct {
 		host, list string
 		want       bool
@@ -70,7 +70,7 @@ func TestOpensPort(t *testing.T) {
 		spec := &swarm.ServiceSpec{}
 		spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Hosts: []string{c.host}}
 		if c.list != "" {
-			spec.Labels = map[string]string{egresslist.Label: c.list}
+			spec.Labels = map[string]string{egress.Label: c.list}
 		}
 		if got := opensPort(spec, used); got != c.want {
 			t.Errorf("%+v: got %t", c, got)

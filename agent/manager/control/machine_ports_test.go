@@ -8,11 +8,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // deployAndSettle deploys, and returns the messages.
@@ -32,8 +32,8 @@ func (w *world) deployAndSettle(services string) (messages string) {
 func newUpgradedWorld(t *testing.T, stillOpen bool) *world {
 	w := newWorld(t)
 	w.endTerm()
-	w.backend.AskRefusals = func(context.Context, *state.Node, string) ([]ownapi.RefusedDestination, error) {
-		return []ownapi.RefusedDestination{{Protocol: "tcp", Port: 5432, Machine: true, StillOpen: stillOpen}}, nil
+	w.backend.AskRefusals = func(context.Context, *state.Node, string) ([]api.RefusedDestination, error) {
+		return []api.RefusedDestination{{Protocol: "tcp", Port: 5432, Machine: true, StillOpen: stillOpen}}, nil
 	}
 	w.elect()
 
@@ -86,7 +86,7 @@ func TestFailedDeployOpensTheMachineAgain(t *testing.T) {
 			messages := w.deployAndSettle(services)
 			w.wantMachine("after "+services, machineOpen)
 			namesPort := strings.Contains(messages, "refused port 5432/tcp")
-			if !namesPort || !strings.Contains(messages, egresslist.MachineLine) {
+			if !namesPort || !strings.Contains(messages, egress.MachineLine) {
 				t.Errorf("%s does not name the port and the line:\n%s", services, messages)
 			}
 		}
@@ -121,7 +121,7 @@ func TestOldTasksKeepTheirMachine(t *testing.T) {
 func TestNextMachineRule(t *testing.T) {
 	service := func(list string) *state.Service {
 		s := &state.Service{SpecVersion: 1}
-		s.Spec.Labels = map[string]string{egresslist.Label: list}
+		s.Spec.Labels = map[string]string{egress.Label: list}
 		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
 		return s
 	}

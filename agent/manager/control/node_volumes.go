@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -32,7 +32,7 @@ const (
 // warnings, and in silent.
 func queryNodes(
 	ctx context.Context, c Cluster, nodes []*state.Node, request func(n *state.Node) state.VolumeRequest,
-) (out ownapi.VolumeList, silent []*state.Node) {
+) (out api.VolumeList, silent []*state.Node) {
 	var mu sync.Mutex
 	var wait sync.WaitGroup
 	var warnings []reason.Message
@@ -61,7 +61,7 @@ func queryNodes(
 			defer mu.Unlock()
 			out.SpaceReclaimed += got.Reclaimed
 			for _, v := range got.Volumes {
-				out.Volumes = append(out.Volumes, ownapi.SwarmVolume{EngineVolume: v, NodeID: n.ID, Node: n.Name()})
+				out.Volumes = append(out.Volumes, api.SwarmVolume{EngineVolume: v, NodeID: n.ID, Node: n.Name()})
 			}
 		})
 	}
@@ -74,15 +74,15 @@ func queryNodes(
 	return out, silent
 }
 
-func sortVolumes(list []ownapi.SwarmVolume) {
-	slices.SortFunc(list, func(a, b ownapi.SwarmVolume) int {
+func sortVolumes(list []api.SwarmVolume) {
+	slices.SortFunc(list, func(a, b api.SwarmVolume) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Node, b.Node),
 			strings.Compare(a.NodeID, b.NodeID))
 	})
 }
 
 // swarmVolumes lists the volumes of nodes. For nodes that do not answer, it lists what they last reported.
-func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node, list state.VolumeRequest) ownapi.VolumeList {
+func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node, list state.VolumeRequest) api.VolumeList {
 	out, silent := queryNodes(ctx, c, nodes, func(*state.Node) state.VolumeRequest { return list })
 	markDiscarded(nodes, out.Volumes)
 	for _, n := range silent {
@@ -91,7 +91,7 @@ func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node, list stat
 			if !v.Created.IsZero() {
 				known.CreatedAt = v.Created.Format(time.RFC3339)
 			}
-			out.Volumes = append(out.Volumes, ownapi.SwarmVolume{
+			out.Volumes = append(out.Volumes, api.SwarmVolume{
 				EngineVolume: state.EngineVolume{Volume: known},
 				NodeID:       n.ID,
 				Node:         n.Name(),
@@ -165,7 +165,7 @@ func (r request) listSwarmVolumes() (any, error) {
 	list := state.VolumeRequest{Do: state.VolumesList, Sizes: httputils.BoolValue(r.Request, "size")}
 	out := swarmVolumes(r.Context(), r.cluster, nodes, list)
 	out.Volumes = withSets(r.view, r.visibleVolumes(r.view, out.Volumes), !f.Contains("node"))
-	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
+	out.Volumes = slices.DeleteFunc(out.Volumes, func(x api.SwarmVolume) bool {
 		unused := len(x.UsedBy) == 0
 		if f.Contains("dangling") && (x.Away || unused != dangling) {
 			return true
@@ -177,7 +177,7 @@ func (r request) listSwarmVolumes() (any, error) {
 		sortVolumes(out.Volumes)
 	}
 	if out.Volumes == nil {
-		out.Volumes = []ownapi.SwarmVolume{}
+		out.Volumes = []api.SwarmVolume{}
 	}
 	return out, nil
 }
@@ -214,7 +214,7 @@ func (r request) createSwarmVolume() (any, error) {
 	if v := got.Volumes[0]; o.Name != "" && v.Driver == "local" && v.Options["device"]+v.Options["type"] == "" {
 		awaitReport(r.Context(), r.cluster.Store(), n.ID, v.Name)
 	}
-	return ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()}, nil
+	return api.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()}, nil
 }
 
 // awaitReport waits until a node has reported a volume. Until then, a task that mounts the volume could start with an
@@ -249,7 +249,7 @@ func (r request) removeSwarmVolume() (any, error) {
 	name, force := r.object, httputils.BoolValue(r.Request, "force")
 	r.view = r.afterFinalSnapshot(name)
 	list := swarmVolumes(r.Context(), r.cluster, nodes, state.VolumeRequest{Do: state.VolumesList})
-	list.Volumes = slices.DeleteFunc(list.Volumes, func(x ownapi.SwarmVolume) bool { return x.Name != name })
+	list.Volumes = slices.DeleteFunc(list.Volumes, func(x api.SwarmVolume) bool { return x.Name != name })
 	var on []string
 	for _, x := range list.Volumes {
 		on = append(on, x.Node)
@@ -296,7 +296,7 @@ func (r request) giveUpVanished(nodes []*state.Node, name string) bool {
 	return len(failed) < len(nodes)
 }
 
-func (r request) removeNodeVolume(x ownapi.SwarmVolume, force bool) error {
+func (r request) removeNodeVolume(x api.SwarmVolume, force bool) error {
 	n, name := r.view.Node(x.NodeID), x.Name
 	switch owner := volumeOwner(r.view, n, name); {
 	case r.view.VolumeSetOf(name) != nil && r.view.VolumeSetOf(name).Arriving:

@@ -17,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -105,7 +104,7 @@ func (v *nodeView) node(n *state.Node) swarm.Node {
 	out.Status.State = cmp.Or(out.Status.State, swarm.NodeStateUnknown)
 	message := n.StatusMessage()
 	if out.Status.State == swarm.NodeStateReady && message.Empty() {
-		message = cmp.Or(oversize.WhySetAside(v.View, n), reason.Public(sched.Held(n, v.now)))
+		message = cmp.Or(state.WhySetAside(v.View, n), reason.Public(sched.Held(n, v.now)))
 	}
 	out.Status.Message = message.String()
 	out.Description.Engine.Labels = reason.Labeled(n.Description.Engine.Labels, message)

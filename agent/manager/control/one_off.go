@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
@@ -20,7 +20,7 @@ const maxOneOffs = 16
 
 // createOneOff makes the task of a one-off command. It is held at READY, so that its client can attach first.
 func (r request) createOneOff() (any, error) {
-	var spec ownapi.OneOffSpec
+	var spec api.OneOffSpec
 	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (r request) createOneOff() (any, error) {
 		t.Timeout = cmp.Or(spec.Timeout, t.Timeout)
 		return []state.Op{{Action: state.Create, Object: rev}, {Action: state.Create, Object: t}}, nil
 	})
-	return ownapi.OneOff{TaskID: id}, err
+	return api.OneOff{TaskID: id}, err
 }
 
 // newOneOff returns the task of a one-off command, without a slot.

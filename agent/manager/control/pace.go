@@ -3,7 +3,7 @@ package control
 import (
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -16,8 +16,8 @@ type Raft interface {
 }
 
 // PaceOf returns how well this node keeps up.
-func PaceOf(st Status) ownapi.Pace {
-	pace := ownapi.Pace{Starved: lag.Process.Starved()}
+func PaceOf(st Status) api.Pace {
+	pace := api.Pace{Starved: lag.Process.Starved()}
 	if st.Raft != nil {
 		write, elections := st.Raft.Timing()
 		pace.RaftWrite, pace.Elections = write.Seconds(), elections

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
@@ -36,8 +36,8 @@ func (b *Backend) For(s *state.Scope) *Backend {
 var listVolumes = state.VolumeRequest{Do: state.VolumesList}
 
 // askEnginesOnce returns a function that lists the volumes of all nodes, and asks them at its first call.
-func (b *Backend) askEnginesOnce() func() []ownapi.SwarmVolume {
-	return sync.OnceValue(func() []ownapi.SwarmVolume {
+func (b *Backend) askEnginesOnce() func() []api.SwarmVolume {
+	return sync.OnceValue(func() []api.SwarmVolume {
 		c, v, err := b.wholeView()
 		if err != nil {
 			return nil // a node that is no manager commits nothing either
@@ -103,11 +103,11 @@ func (b *Backend) deployerWarnings(v state.View, s *state.Service) []string {
 
 // checkStack returns everything in a stack's files that the caller may not deploy.
 func (r request) checkStack() (any, error) {
-	var stack ownapi.StackCheck
+	var stack api.StackCheck
 	if err := httputils.ReadJSON(r.Request, &stack); err != nil {
 		return nil, err
 	}
-	all := []ownapi.Denial{}
+	all := []api.Denial{}
 	_, whole, err := r.wholeView()
 	if err != nil || r.scope == nil {
 		return all, err
@@ -146,7 +146,7 @@ func hasOwnVersion(v state.View, kind state.Kind, want swarm.Annotations) bool {
 
 // visibleVolumes returns the volumes that the caller may see, without the details that reveal nodes' paths or other
 // stacks.
-func (b *Backend) visibleVolumes(v state.View, all []ownapi.SwarmVolume) (own []ownapi.SwarmVolume) {
+func (b *Backend) visibleVolumes(v state.View, all []api.SwarmVolume) (own []api.SwarmVolume) {
 	if b.scope == nil {
 		return all
 	}
@@ -166,7 +166,7 @@ func (b *Backend) visibleVolumes(v state.View, all []ownapi.SwarmVolume) (own []
 }
 
 // SwarmVolumes returns the volumes that the caller sees on all nodes.
-func (b *Backend) SwarmVolumes(ctx context.Context) ([]ownapi.SwarmVolume, error) {
+func (b *Backend) SwarmVolumes(ctx context.Context) ([]api.SwarmVolume, error) {
 	c, v, err := b.View()
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (b *Backend) SwarmVolumes(ctx context.Context) ([]ownapi.SwarmVolume, error
 }
 
 // visibleSites returns the sites of the services that the caller sees. Their certificates may come from other sites.
-func (r request) visibleSites() ([]ownapi.Site, error) {
+func (r request) visibleSites() ([]api.Site, error) {
 	_, whole, err := r.wholeView()
 	if err != nil {
 		return nil, err
@@ -184,8 +184,8 @@ func (r request) visibleSites() ([]ownapi.Site, error) {
 }
 
 // OwnSites returns those of the sites whose services are in a view.
-func OwnSites(v state.View, all []ownapi.Site) []ownapi.Site {
-	return slices.DeleteFunc(slices.Clone(all), func(s ownapi.Site) bool { return v.Service(s.ServiceID) == nil })
+func OwnSites(v state.View, all []api.Site) []api.Site {
+	return slices.DeleteFunc(slices.Clone(all), func(s api.Site) bool { return v.Service(s.ServiceID) == nil })
 }
 
 // sendProjectPaths is advice for an admin who has deployed on a node itself, where a project's paths remain bind
@@ -197,7 +197,7 @@ const sendProjectPaths = "If a path belongs to the project, give its mount `x-mo
 // for each way in which these stacks reach a node or another stack. Without force, any such way is an error. For a
 // changed deployer, before is its earlier scope, whose ways have been accepted.
 func admitDeployer(
-	v state.View, before, s *state.Scope, force bool, engines func() []ownapi.SwarmVolume,
+	v state.View, before, s *state.Scope, force bool, engines func() []api.SwarmVolume,
 ) (owners []state.Owner, warnings []string, _ error) {
 	checker := scope.NewChecker(v, s, engines)
 	exits := checker.Exits()

@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/state"
@@ -31,7 +31,7 @@ func (b *Backend) guard(v state.View, ops []state.Op) ([]state.Op, error) {
 		return nil, nil
 	}
 	g := b.newGuard(v)
-	var denials []ownapi.Denial
+	var denials []api.Denial
 	for _, op := range ops {
 		if !g.ownsObject(op, ops) {
 			return nil, apierr.Forbidden("this %s is outside your stacks (%s), so changing it needs an admin",
@@ -71,7 +71,7 @@ func (g opGuard) ownsObject(op state.Op, batch []state.Op) bool {
 	case *state.Task:
 		return ownsService(o.ServiceID)
 	case *state.Deploy:
-		return g.scope.HasStack(o.Stack) && ownapi.IsStackName(o.Stack)
+		return g.scope.HasStack(o.Stack) && api.IsStackName(o.Stack)
 	case *state.Network:
 		return isNew || owns(g.v.Network(o.ID).Spec.Annotations)
 	case *state.Secret:
@@ -83,10 +83,10 @@ func (g opGuard) ownsObject(op state.Op, batch []state.Op) bool {
 }
 
 // denials returns everything in an op that a deployer may not do.
-func (g opGuard) denials(op state.Op) (all []ownapi.Denial) {
+func (g opGuard) denials(op state.Op) (all []api.Denial) {
 	if content, ok := op.Object.(state.Content); ok && op.Action == state.Delete {
 		if name := content.Annotations().Name; g.checker.IsLent(content.Kind(), name) {
-			return []ownapi.Denial{{Kind: content.Kind(), Name: name,
+			return []api.Denial{{Kind: content.Kind(), Name: name,
 				Message: "it is used outside your stacks, so removing it needs an admin"}}
 		}
 		return nil
@@ -107,7 +107,7 @@ func (g opGuard) denials(op state.Op) (all []ownapi.Denial) {
 	return all
 }
 
-func (g opGuard) serviceDenials(spec *swarm.ServiceSpec) []ownapi.Denial {
+func (g opGuard) serviceDenials(spec *swarm.ServiceSpec) []api.Denial {
 	all := g.checker.Service(spec)
 	if g.scope.HasStack(spec.Labels[state.LabelStack]) {
 		all = append(all, about(state.KindService, spec.Name, imageDenials(g.v, g.scope, spec))...)
@@ -115,7 +115,7 @@ func (g opGuard) serviceDenials(spec *swarm.ServiceSpec) []ownapi.Denial {
 	return all
 }
 
-func (g opGuard) secretDenials(spec *swarm.SecretSpec, old *state.Secret) []ownapi.Denial {
+func (g opGuard) secretDenials(spec *swarm.SecretSpec, old *state.Secret) []api.Denial {
 	all := g.checker.Secret(spec, old)
 	if g.scope.HasStack(spec.Labels[state.LabelStack]) {
 		all = append(all, about(state.KindSecret, spec.Name, filesImageDenials(g.v, g.scope, spec))...)
@@ -124,7 +124,7 @@ func (g opGuard) secretDenials(spec *swarm.SecretSpec, old *state.Secret) []owna
 }
 
 // about sets the kind and name of the object in each of the denials.
-func about(kind state.Kind, name string, denials []ownapi.Denial) []ownapi.Denial {
+func about(kind state.Kind, name string, denials []api.Denial) []api.Denial {
 	for i := range denials {
 		denials[i].Kind, denials[i].Name = kind, name
 	}
@@ -165,7 +165,7 @@ func newSpecs(v state.View, ops []state.Op) (specs []*swarm.ServiceSpec) {
 const maxDenials = 100
 
 // denialError has a line for each denial.
-func denialError(denials []ownapi.Denial) error {
+func denialError(denials []api.Denial) error {
 	var lines []string
 	for _, d := range denials[:min(len(denials), maxDenials)] {
 		where := fmt.Sprintf("%s %s", d.Kind, state.Clip(d.Name, 64))

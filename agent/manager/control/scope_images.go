@@ -8,17 +8,17 @@ import (
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // The checks of the images that a deployer names. A node runs whatever it has under a tag, and finds an image by its
 // digest alone. So a stack may name an image only if
 //
 //   - the stack has it already, in a service or in its history;
-//   - it is a tag of the stack, or a shared one (package stackimage);
+//   - it is a tag of the stack, or a shared one (package imagename);
 //   - or it has a digest, and the stack could get it by that name (scope_registries.go).
 //
 // In this file, v is the whole swarm, so a message must not quote anything from it.
@@ -26,9 +26,9 @@ import (
 // namedImage is an image in an object's spec, with its Compose key.
 type namedImage struct{ key, image string }
 
-func (i namedImage) deny(format string, args ...any) ownapi.Denial {
+func (i namedImage) deny(format string, args ...any) api.Denial {
 	message := fmt.Sprintf("the image %.300s ", i.image) + fmt.Sprintf(format, args...)
-	return ownapi.Denial{Key: i.key, Message: message}
+	return api.Denial{Key: i.key, Message: message}
 }
 
 // imagesOfService returns the image of a service, and those of its hooks.
@@ -47,11 +47,11 @@ func imagesOfService(spec *swarm.ServiceSpec) (images []namedImage) {
 
 // imagesOfSecret returns the image with a project's files that a secret names. Nodes accept only a name with a digest.
 func imagesOfSecret(spec *swarm.SecretSpec) (images []namedImage) {
-	if name := spec.Labels[checkout.LabelImage]; name != "" {
+	if name := spec.Labels[projectfiles.LabelImage]; name != "" {
 		images = append(images, namedImage{"labels", name})
 	}
-	large, _ := checkout.ParseLarge(spec.Data) // nodes refuse such a secret, too
-	if large != nil && hasDigest(large.Image) && large.Image != spec.Labels[checkout.LabelImage] {
+	large, _ := projectfiles.ParseLarge(spec.Data) // nodes refuse such a secret, too
+	if large != nil && hasDigest(large.Image) && large.Image != spec.Labels[projectfiles.LabelImage] {
 		images = append(images, namedImage{"file", large.Image})
 	}
 	return images
@@ -80,8 +80,8 @@ func ImagesOfStacks(v state.View, wanted func(stack string) bool) (names []strin
 		}
 	}
 	for _, s := range v.Secrets() {
-		if wanted(s.Spec.Labels[state.LabelStack]) && s.Spec.Labels[checkout.LabelImage] != "" {
-			names = append(names, s.Spec.Labels[checkout.LabelImage])
+		if wanted(s.Spec.Labels[state.LabelStack]) && s.Spec.Labels[projectfiles.LabelImage] != "" {
+			names = append(names, s.Spec.Labels[projectfiles.LabelImage])
 		}
 	}
 	for _, i := range images {
@@ -100,7 +100,7 @@ func newImages(v state.View, stack string, images []namedImage) []namedImage {
 }
 
 // nodesRepositories are the names that nodes give images themselves.
-var nodesRepositories = []string{"meshswarm/copy", "meshswarm/sandbox", checkout.Repository}
+var nodesRepositories = []string{"meshswarm/copy", "meshswarm/sandbox", projectfiles.Repository}
 
 // endsLikeNodes reports whether Podman, which also finds images by the ends of their names, could take an image for one
 // of nodesRepositories.
@@ -110,14 +110,14 @@ func endsLikeNodes(named reference.Named) bool {
 }
 
 // formDenials returns a denial for each of a stack's new images that its name alone rules out.
-func formDenials(stack string, images []namedImage) (denials []ownapi.Denial) {
+func formDenials(stack string, images []namedImage) (denials []api.Denial) {
 	for _, i := range images {
 		named, err := reference.ParseNormalizedNamed(i.image)
 		switch {
 		case err != nil || strings.HasPrefix(i.image, "sha256:"):
 			denials = append(denials, i.deny("is no name: only admins may run an image by its ID"))
-		case stackimage.StackOf(i.image) == stack, stackimage.IsShared(i.image):
-		case stackimage.IsReserved(i.image), endsLikeNodes(named):
+		case imagename.StackOf(i.image) == stack, imagename.IsShared(i.image):
+		case imagename.IsReserved(i.image), endsLikeNodes(named):
 			denials = append(denials, i.deny("does not belong to stack %s", stack))
 		case !hasDigest(i.image):
 			denials = append(denials, i.deny("has no digest, so it could be another stack's: leave out "+
@@ -130,13 +130,13 @@ func formDenials(stack string, images []namedImage) (denials []ownapi.Denial) {
 }
 
 // imageDenials returns the images in a service's spec whose names a deployer may not use. It does no I/O.
-func imageDenials(v state.View, _ *state.Scope, spec *swarm.ServiceSpec) []ownapi.Denial {
+func imageDenials(v state.View, _ *state.Scope, spec *swarm.ServiceSpec) []api.Denial {
 	stack := spec.Labels[state.LabelStack]
 	return formDenials(stack, newImages(v, stack, imagesOfService(spec)))
 }
 
 // filesImageDenials is imageDenials for a secret, which may name the image with a project's files.
-func filesImageDenials(v state.View, _ *state.Scope, spec *swarm.SecretSpec) []ownapi.Denial {
+func filesImageDenials(v state.View, _ *state.Scope, spec *swarm.SecretSpec) []api.Denial {
 	stack := spec.Labels[state.LabelStack]
 	return formDenials(stack, newImages(v, stack, imagesOfSecret(spec)))
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 const (
@@ -66,13 +66,13 @@ type imageUse struct {
 
 // registryDenials returns the images in ops that are refused for their digests or logins. It asks registries. The
 // steps of a deploy ask none, because their images are in the history by then.
-func (g opGuard) registryDenials(ops []state.Op) (denials []ownapi.Denial) {
+func (g opGuard) registryDenials(ops []state.Op) (denials []api.Denial) {
 	_, isDryRun := g.Node.(trialNode) // it has no logins
 	var uses []imageUse
 	add := func(kind state.Kind, a swarm.Annotations, login string, images []namedImage) {
 		stack := a.Labels[state.LabelStack]
 		for _, i := range newImages(g.v, stack, images) {
-			if hasDigest(i.image) && (!isDryRun || stackimage.IsReserved(i.image)) {
+			if hasDigest(i.image) && (!isDryRun || imagename.IsReserved(i.image)) {
 				uses = append(uses, imageUse{i, imageQuestion{stack, i.image, login}, kind, a.Name})
 			}
 		}
@@ -119,7 +119,7 @@ func storedLogin(s *state.Service) string {
 }
 
 // confirm resolves the images in parallel, and returns a denial for each that its stack has neither built nor can pull.
-func (g opGuard) confirm(uses []imageUse) (denials []ownapi.Denial) {
+func (g opGuard) confirm(uses []imageUse) (denials []api.Denial) {
 	ctx, cancel := context.WithTimeout(context.Background(), confirmTimeout)
 	defer cancel()
 	var asking errgroup.Group
@@ -155,9 +155,9 @@ func (g opGuard) hasElsewhere(name string, refusal error) bool {
 
 // loginDenials refuses a spec that would send the stored login of the service old to another registry. Nodes send the
 // login with each pull, and it may be an admin's. Docker Hub is allowed: no deployer can read what it receives.
-func loginDenials(old *state.Service, login string, spec *swarm.ServiceSpec) []ownapi.Denial {
+func loginDenials(old *state.Service, login string, spec *swarm.ServiceSpec) []api.Denial {
 	isStored := old != nil && (login == old.RegistryAuth || login == old.PreviousRegistryAuth)
-	if login == "" || !isStored || stackimage.IsReserved(imageOfService(spec)) {
+	if login == "" || !isStored || imagename.IsReserved(imageOfService(spec)) {
 		return nil
 	}
 	known := []string{"docker.io"}
@@ -177,7 +177,7 @@ func loginDenials(old *state.Service, login string, spec *swarm.ServiceSpec) []o
 	}
 	d := namedImage{"image", imageOfService(spec)}.deny("is in another registry than the service's stored login: run "+
 		"`meshswarm login %s` and add --with-registry-auth, or remove the service first", registryOf(spec))
-	return about(state.KindService, spec.Name, []ownapi.Denial{d})
+	return about(state.KindService, spec.Name, []api.Denial{d})
 }
 
 func imageOfService(spec *swarm.ServiceSpec) string {

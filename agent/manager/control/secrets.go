@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
@@ -131,11 +131,11 @@ func (r request) compareSecret() (any, error) {
 		if err != nil || subtle.ConstantTimeCompare([]byte(theirs), []byte(own.Fingerprint())) != 1 {
 			return nil, apierr.Conflict("secret %s describes another store, key or credentials", secret.Spec.Name)
 		}
-		return ownapi.SecretComparison{Same: true}, nil
+		return api.SecretComparison{Same: true}, nil
 	}
 	data, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, err
 	}
-	return ownapi.SecretComparison{Same: subtle.ConstantTimeCompare(data, secret.Spec.Data) == 1}, nil
+	return api.SecretComparison{Same: subtle.ConstantTimeCompare(data, secret.Spec.Data) == 1}, nil
 }

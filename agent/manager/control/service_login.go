@@ -5,7 +5,7 @@ import (
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
@@ -18,7 +18,7 @@ func (r request) renewLogin() (any, error) {
 	if err != nil || auth == "" {
 		return nil, err
 	}
-	image, err := reference.ParseNormalizedNamed(r.URL.Query().Get(ownapi.ParamImage))
+	image, err := reference.ParseNormalizedNamed(r.URL.Query().Get(api.ParamImage))
 	if err != nil {
 		return nil, apierr.Invalid("the image of the login: %w", err)
 	}

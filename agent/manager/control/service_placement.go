@@ -8,11 +8,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 )
 
 // checkRebalance rejects a rebalancing while the service's tasks are being replaced anyway.
@@ -78,7 +77,7 @@ func (r request) rebalance() (any, error) {
 		// This does not count as a change of the spec, so that it does not put a user's update out of sequence.
 		return []state.Op{updateOp(s)}, nil
 	})
-	return ownapi.RebalanceResponse{Moves: moves}, err
+	return api.RebalanceResponse{Moves: moves}, err
 }
 
 // ignoredOptions returns the options of a spec that some of the nodes in its placement ignore (state.EffectiveSpec),
@@ -132,5 +131,5 @@ func optionWarnings(v state.View, s *state.Service) []string {
 	if len(ignored) == 0 {
 		return nil
 	}
-	return warnings(enginegap.IgnoredWarning(s.Spec.Name, ignored))
+	return warnings(state.IgnoredWarning(s.Spec.Name, ignored))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Docker's clients ignore the Compose keys that protect a stack, and send specs without their labels. This file puts
@@ -41,14 +41,14 @@ var protections = []protection{
 	{name: "sites", noun: "sites", labels: sameLabels(state.LabelWeb), rollsBack: true},
 	{name: "probes", labels: probeLabels, rollsBack: true},
 	{name: "addresses", noun: "bound addresses", labels: addressLabels},
-	{name: "egress", noun: "egress list", labels: sameLabels(egresslist.Label)},
+	{name: "egress", noun: "egress list", labels: sameLabels(egress.Label)},
 	{name: "variables", noun: "secrets as variables", labels: secretEnvLabels, rollsBack: true},
 }
 
 // forClient returns the backend for a request that carries the specs of services.
 func (b *Backend) forClient(r *http.Request) *Backend {
 	own := *b
-	own.isOtherClient = !strings.Contains(r.UserAgent(), egresslist.UserAgentToken)
+	own.isOtherClient = !strings.Contains(r.UserAgent(), egress.UserAgentToken)
 	return &own
 }
 

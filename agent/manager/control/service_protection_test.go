@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // stackService returns a stack's service with a named volume, port 8080 and labels, which are separated by spaces.
@@ -58,8 +58,8 @@ func TestProtectionOutlivesOtherClients(t *testing.T) {
 		options  = state.LabelVolumeBackup + "=true " + state.LabelVolumeOffSiteEvery + "=1h "
 		site     = state.LabelWeb + "=a.test:80,allow=10.0.0.0/8 " + state.LabelProbe + "=true "
 		address  = state.LabelPublish + "8080/tcp=127.0.0.1 "
-		egress   = egresslist.Label + "=none "
-		all      = volumes + backup + copies + failover + site + address + egress
+		list     = egress.Label + "=none "
+		all      = volumes + backup + copies + failover + site + address + list
 		allow    = scope.LabelAllowRemoval + "="
 		allowAll = allow + "volumes,backup,replication,sites,addresses,egress"
 	)
@@ -72,12 +72,12 @@ func TestProtectionOutlivesOtherClients(t *testing.T) {
 		"all":          {old: all, want: all, warning: allow + "backup,replication,sites,addresses,egress "},
 		"the defaults": {old: volumes, want: volumes},
 		"sent back":    {old: all, sent: all, want: all},
-		"our command":  {old: all, userAgent: "meshswarm/0.6.0 " + egresslist.UserAgentToken},
+		"our command":  {old: all, userAgent: "meshswarm/0.6.0 " + egress.UserAgentToken},
 		"on purpose":   {old: all, sent: allowAll, want: allowAll},
 		"one on purpose": {
-			old: site + egress, sent: allow + "sites", want: egress + allow + "sites", warning: "keeps its egress list",
+			old: site + list, sent: allow + "sites", want: list + allow + "sites", warning: "keeps its egress list",
 		},
-		"an earlier consent":   {old: egress + allow + "egress", want: egress, warning: "keeps its egress list"},
+		"an earlier consent":   {old: list + allow + "egress", want: list, warning: "keeps its egress list"},
 		"a misspelt name":      {old: site, sent: allow + "site", refusal: "must list some of"},
 		"copies as labels":     {old: copies + failover, sent: copies, want: copies},
 		"options of snapshots": {old: copies + options, sent: allow + "replication", want: allow + "replication"},

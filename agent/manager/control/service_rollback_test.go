@@ -8,29 +8,29 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 func TestRollbackKeepsProtections(t *testing.T) {
 	const (
 		one, two = "version=1 ", "version=2 "
-		egress   = egresslist.Label + "=none "
+		list     = egress.Label + "=none "
 		address  = state.LabelPublish + "8080/tcp=127.0.0.1 "
 		copies   = state.LabelVolumeCopies + "=1 "
 		unnamed  = state.LabelKeepUnnamed + "=true "
 		consent  = scope.LabelAllowRemoval + "=egress "
 	)
 	for name, c := range map[string]struct{ previous, present, want, warning, refusal string }{
-		"an egress list":  {previous: one, present: two + egress, want: one + egress, warning: "its egress list"},
+		"an egress list":  {previous: one, present: two + list, want: one + list, warning: "its egress list"},
 		"a bound address": {previous: one, present: two + address, want: one + address, warning: "its bound addresses"},
 		"copies":          {previous: one, present: two + copies, want: one + copies, warning: "its replication"},
 		"unnamed volumes": {previous: one, present: two + unnamed, want: one + unnamed},
-		"an earlier list": {previous: egress, present: egresslist.Label + "=public", want: egress},
-		"a removed list":  {previous: egress, want: egress},
+		"an earlier list": {previous: list, present: egress.Label + "=public", want: list},
+		"a removed list":  {previous: list, want: list},
 		"a new site":      {previous: one, present: one + state.LabelWeb + "=a.test:80", want: one},
-		"nothing else":    {previous: one, present: one + egress, refusal: "--label-rm " + egresslist.Label + " db`"},
+		"nothing else":    {previous: one, present: one + list, refusal: "--label-rm " + egress.Label + " db`"},
 		"an earlier consent": {
-			previous: consent, present: egress, want: consent + egress, warning: "its egress list",
+			previous: consent, present: list, want: consent + list, warning: "its egress list",
 		},
 		"a contradiction": {previous: state.LabelVolumeWait + "=1m", present: copies, refusal: "(replication)"},
 	} {

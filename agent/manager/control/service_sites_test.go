@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/server/httpstatus"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -179,7 +179,7 @@ func TestRefusedSite(t *testing.T) {
 		if err == nil {
 			t.Fatalf("%s: accepted", name)
 		}
-		r, status := ownapi.NewRefusal(0, err), httpstatus.FromError(err)
+		r, status := api.NewRefusal(0, err), httpstatus.FromError(err)
 		if r.Route != c.route || r.Option != c.option || status != c.status {
 			t.Errorf("%s: got %+v with the status %d", name, r, status)
 		}

@@ -5,13 +5,13 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// An admin shares a network, secret or config with deployers by its ownapi.LabelSharedWith, which package scope reads.
+// An admin shares a network, secret or config with deployers by its api.LabelSharedWith, which package scope reads.
 
 func (r request) shareNetwork() (any, error) {
 	stacks, err := r.stacksToShareWith()
@@ -64,7 +64,7 @@ func (r request) shareContent(k state.Kind) error {
 }
 
 func (r request) stacksToShareWith() ([]string, error) {
-	var asked ownapi.ShareRequest
+	var asked api.ShareRequest
 	if err := httputils.ReadJSON(r.Request, &asked); err != nil {
 		return nil, err
 	}
@@ -77,9 +77,9 @@ func (r request) stacksToShareWith() ([]string, error) {
 // withSharing returns the labels of an object that is shared with exactly these stacks.
 func withSharing(labels map[string]string, stacks []string) map[string]string {
 	labels = validate.Labels(labels)
-	delete(labels, ownapi.LabelSharedWith)
+	delete(labels, api.LabelSharedWith)
 	if len(stacks) > 0 {
-		labels[ownapi.LabelSharedWith] = strings.Join(stacks, ",")
+		labels[api.LabelSharedWith] = strings.Join(stacks, ",")
 	}
 	return labels
 }

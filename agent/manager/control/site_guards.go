@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
@@ -168,7 +168,7 @@ func (b *Backend) checkDeployGuards(planned *state.Deploy) error {
 }
 
 // dryRunGuards is checkDeployGuards for a dry run. v is the whole swarm.
-func (b *Backend) dryRunGuards(v state.View, req ownapi.DryRunRequest) (refused []ownapi.Refusal) {
+func (b *Backend) dryRunGuards(v state.View, req api.DryRunRequest) (refused []api.Refusal) {
 	if req.Sites == nil { // the deploy is checked when it is submitted
 		return nil
 	}
@@ -196,7 +196,7 @@ func (b *Backend) dryRunGuards(v state.View, req ownapi.DryRunRequest) (refused 
 	now := siteguard.Of(v)
 	target := now.With(specs...).Without(removed...)
 	for _, r := range b.deployRefusals(now, target, req.Stack, slices.Collect(maps.Keys(req.Sites)), req.Restores) {
-		refusal := ownapi.NewRefusal(0, r.err)
+		refusal := api.NewRefusal(0, r.err)
 		refusal.Service = r.service
 		refused = append(refused, refusal)
 	}
@@ -278,7 +278,7 @@ func (b *Backend) allowsByPool(v state.View, s, old *state.Service) bool {
 }
 
 // describeGuards adds to each site the guards that apply to it, and returns why sites are open, by their routes.
-func describeGuards(v state.View, sites []ownapi.Site) map[string]siteguard.OpenSite {
+func describeGuards(v state.View, sites []api.Site) map[string]siteguard.OpenSite {
 	sw := siteguard.Of(v)
 	routes := sw.Routes()
 	for i, s := range sites {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 )
@@ -108,9 +108,9 @@ func TestRemovalAboveAnotherStack(t *testing.T) {
 
 		wantRefusal(t, "the removal", w.backend.RemoveService("web"), "site a.test/api of service api would lose auth")
 
-		removal := ownapi.Change{Do: "remove", Kind: "service", ID: w.store.View().ServiceByName("web").ID}
-		answer, err := w.backend.DryRun(ownapi.DryRunRequest{
-			Stack: testStack, Sites: map[string]string{}, Changes: []ownapi.Change{removal},
+		removal := api.Change{Do: "remove", Kind: "service", ID: w.store.View().ServiceByName("web").ID}
+		answer, err := w.backend.DryRun(api.DryRunRequest{
+			Stack: testStack, Sites: map[string]string{}, Changes: []api.Change{removal},
 		})
 		w.must(err)
 		const command = "first running `meshswarm service update --web-add a.test/api:80,public api`"
@@ -175,7 +175,7 @@ func TestOpenRoutesAfterUpgrade(t *testing.T) {
 		_, err := w.submit(root + "api=app:2 site=a.test/api:80 site=a.internal:80,public")
 		wantRefusal(t, "the next deploy", err, "site a.test/api is open without the auth of a.test")
 
-		answer, err := w.backend.DryRun(ownapi.DryRunRequest{
+		answer, err := w.backend.DryRun(api.DryRunRequest{
 			Stack: testStack, Sites: map[string]string{"api": "a.test/api:80,public a.internal:80"},
 		})
 		w.must(err)
@@ -184,7 +184,7 @@ func TestOpenRoutesAfterUpgrade(t *testing.T) {
 		}
 
 		deployer := w.backend.For(&state.Scope{Stacks: []string{"t"}})
-		answer, err = deployer.DryRun(ownapi.DryRunRequest{Stack: "t", Sites: map[string]string{"api": ""}})
+		answer, err = deployer.DryRun(api.DryRunRequest{Stack: "t", Sites: map[string]string{"api": ""}})
 		w.must(err)
 		if got := answer.RefusedSites; len(got) > 0 {
 			t.Errorf("a dry run tells the deployer of another stack about %+v", got)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
@@ -263,7 +262,7 @@ func assignedSize(v state.View, s *state.Service) (each, perNode uint64) {
 // shownUpdate returns the status of a service's update. If the leader has set the service aside, it could not store
 // that the update is stuck, and clients would wait for good.
 func shownUpdate(v state.View, s *state.Service) *swarm.UpdateStatus {
-	why := oversize.WhySetAside(v, s)
+	why := state.WhySetAside(v, s)
 	if why.Empty() {
 		return s.UpdateStatus
 	}

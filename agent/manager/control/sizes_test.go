@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 	"github.com/meshswarm/meshswarm/state/portrange/portrangetest"
 )
@@ -190,7 +189,7 @@ func TestFullService(t *testing.T) {
 		}
 		shown, err := w.backend.GetService("full", false)
 		w.must(err)
-		why := oversize.WhySetAside(w.store.View(), get(w.store.View())).String()
+		why := state.WhySetAside(w.store.View(), get(w.store.View())).String()
 		if u := shown.UpdateStatus; why == "" || u == nil || u.State != swarm.UpdateStatePaused || u.Message != why {
 			t.Errorf("the update is %+v, and the reason %q", u, why)
 		}

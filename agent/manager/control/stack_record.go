@@ -5,10 +5,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // checkRecord refuses a stack's record that the swarm cannot store. record may be nil.
@@ -16,10 +16,10 @@ func checkRecord(record *state.StackRecord) error {
 	switch {
 	case record == nil:
 		return nil
-	case record.Defaults < 1 || record.Defaults > defaults.Today:
-		return apierr.Invalid("the defaults of a stack must be a number from 1 to %d", defaults.Today)
-	case len(record.Noted) > ownapi.MaxNoted:
-		return apierr.Invalid("a stack's record has at most %d notes", ownapi.MaxNoted)
+	case record.Defaults < 1 || record.Defaults > stackdefaults.Today:
+		return apierr.Invalid("the defaults of a stack must be a number from 1 to %d", stackdefaults.Today)
+	case len(record.Noted) > api.MaxNoted:
+		return apierr.Invalid("a stack's record has at most %d notes", api.MaxNoted)
 	}
 	return nil
 }
@@ -27,7 +27,7 @@ func checkRecord(record *state.StackRecord) error {
 // nextRecord returns a stack's record after a deploy. A deploy cannot undo the record: not if its client sends none,
 // and not if it was planned before another deploy has adopted newer defaults.
 func nextRecord(history []*state.Deploy, sent *state.StackRecord) *state.StackRecord {
-	stored := defaults.RecordOf(history)
+	stored := stackdefaults.RecordOf(history)
 	if sent == nil || (stored != nil && sent.Defaults < stored.Defaults) {
 		return stored
 	}
@@ -37,7 +37,7 @@ func nextRecord(history []*state.Deploy, sent *state.StackRecord) *state.StackRe
 // amendRecord returns the ops that store the record of a deploy which gets no entry of its own.
 func amendRecord(history []*state.Deploy, sent *state.StackRecord) []state.Op {
 	next := nextRecord(history, sent)
-	if state.SameJSON(next, defaults.RecordOf(history)) {
+	if state.SameJSON(next, stackdefaults.RecordOf(history)) {
 		return nil
 	}
 	last := history[len(history)-1].Clone()
@@ -52,7 +52,7 @@ func OlderDefaults(v state.View) map[string][]string {
 	older := map[string][]string{}
 	for _, history := range histories(v) {
 		last := history[len(history)-1]
-		if last.Record != nil && last.Record.Defaults >= defaults.Today {
+		if last.Record != nil && last.Record.Defaults >= stackdefaults.Today {
 			continue
 		}
 		if lacks := lackedDefaults(v, last); len(lacks) > 0 {
@@ -71,7 +71,7 @@ func lackedDefaults(v state.View, last *state.Deploy) (lacks []string) {
 	if len(deployed) == 0 {
 		return nil
 	}
-	stack := defaults.Existing(last.Record, deployed, nil)
+	stack := stackdefaults.Existing(last.Record, deployed, nil)
 	stack.Safe = last.Safe
 	for _, spec := range deployed {
 		for _, d := range stack.Lacks(spec) {

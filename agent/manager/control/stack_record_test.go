@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/state"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 func TestRecordIsNotUndone(t *testing.T) {
@@ -29,7 +29,7 @@ func TestRecordIsNotUndone(t *testing.T) {
 			t.Errorf("%s: a deploy without an entry stores the record: %t", name, writes)
 		}
 	}
-	future := &state.StackRecord{Defaults: defaults.Today + 1}
+	future := &state.StackRecord{Defaults: stackdefaults.Today + 1}
 	if checkRecord(&state.StackRecord{}) == nil || checkRecord(future) == nil {
 		t.Error("a record with unknown defaults is accepted")
 	}

@@ -8,12 +8,11 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -76,7 +75,7 @@ func (b *Backend) checkFilesStay(v state.View, s *state.Service) error {
 			if p.Kind == state.PathDropped && p.Service == s.Spec.Name {
 				return apierr.Invalid("service %s would lose its files in %s, because its next task gets a new "+
 					"unnamed volume: save them with `%s` and mount a named volume there, or stop the stack with "+
-					"--force", s.Spec.Name, p.Path, ownapi.SaveCommand(s.Spec.Name, p.Path, b.scope != nil))
+					"--force", s.Spec.Name, p.Path, api.SaveCommand(s.Spec.Name, p.Path, b.scope != nil))
 			}
 		}
 	}
@@ -91,7 +90,7 @@ func (b *Backend) start(stack string) error {
 }
 
 // startedBy returns the services that a deploy starts: all of its stack, unless it is a partial one.
-func startedBy(v state.View, stack string, req ownapi.DeployRequest) []*state.Service {
+func startedBy(v state.View, stack string, req api.DeployRequest) []*state.Service {
 	return slices.DeleteFunc(servicesOf(v, stack), func(s *state.Service) bool {
 		isListed := slices.ContainsFunc(req.Listed, func(l state.ListedService) bool { return l.Name == s.Spec.Name })
 		return req.Partial && !isListed
@@ -168,7 +167,7 @@ func shownService(v state.View, s *state.Service) swarm.Service {
 	if u := s.UpdateStatus; u != nil && u.CompletedAt == nil { // the label ends with the update
 		message = s.UpdateMessage()
 	}
-	out.Spec.Labels = reason.Labeled(shownLabels(s), cmp.Or(oversize.WhySetAside(v, s), message))
+	out.Spec.Labels = reason.Labeled(shownLabels(s), cmp.Or(state.WhySetAside(v, s), message))
 	return out
 }
 

@@ -6,12 +6,11 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // This file decides which volumes go with a stack, and records them as state.Discard. discards.go has the nodes delete
@@ -22,8 +21,8 @@ type stackVolumes struct {
 	stack string
 	// forDeployer keeps the names of other stacks' services and of containers out of the texts.
 	forDeployer bool
-	// answered has the nodes' answers to stackvolume.VolumesListStack. silent is the set of the IDs of the other nodes.
-	answered []ownapi.SwarmVolume
+	// answered has the nodes' answers to state.VolumesListStack. silent is the set of the IDs of the other nodes.
+	answered []api.SwarmVolume
 	silent   map[string]bool
 }
 
@@ -35,7 +34,7 @@ func (r request) askForStackVolumes() (stackVolumes, error) {
 			"admin to run `meshswarm access update --remove-volumes NAME`")
 	}
 	list, silent := queryNodes(r.Context(), r.cluster, r.view.Nodes(), func(*state.Node) state.VolumeRequest {
-		return state.VolumeRequest{Do: stackvolume.VolumesListStack, Stack: s.stack}
+		return state.VolumeRequest{Do: state.VolumesListStack, Stack: s.stack}
 	})
 	s.answered = list.Volumes
 	for _, n := range silent {
@@ -54,7 +53,7 @@ func (r request) listStackVolumes() (any, error) {
 
 // list returns the volumes that the stack has created or uses, as they are if its services are removed. v is the whole
 // swarm.
-func (s stackVolumes) list(v state.View) []ownapi.StackVolume {
+func (s stackVolumes) list(v state.View) []api.StackVolume {
 	mounters := scope.NewMounters(v)
 	all := slices.Concat(s.created(v), s.discarded(v))
 	for i := range all {
@@ -69,25 +68,25 @@ func (s stackVolumes) list(v state.View) []ownapi.StackVolume {
 		}
 	}
 	all = append(all, s.onlyUsed(v, all)...)
-	slices.SortFunc(all, func(a, b ownapi.StackVolume) int {
+	slices.SortFunc(all, func(a, b api.StackVolume) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node))
 	})
-	return append([]ownapi.StackVolume{}, all...)
+	return append([]api.StackVolume{}, all...)
 }
 
 // created returns the volumes with the stack's label that are not discarded yet.
-func (s stackVolumes) created(v state.View) (all []ownapi.StackVolume) {
+func (s stackVolumes) created(v state.View) (all []api.StackVolume) {
 	for _, x := range s.answered {
 		n := v.Node(x.NodeID)
-		found := state.Volume{Name: x.Name, Stack: s.stack, ID: x.Labels[stackvolume.LabelVolumeID]}
-		if n == nil || stackvolume.IsDiscarded(n, found) {
+		found := state.Volume{Name: x.Name, Stack: s.stack, ID: x.Labels[state.LabelVolumeID]}
+		if n == nil || state.IsDiscarded(n, found) {
 			continue
 		}
-		stays := stackvolume.WhyNoCreator(&x.Volume, v.Cluster().ID)
+		stays := state.WhyNoCreator(&x.Volume, v.Cluster().ID)
 		if stays == "" && len(x.UsedBy) > 0 {
 			stays = s.usedBy("container " + x.UsedBy[0])
 		}
-		all = append(all, ownapi.StackVolume{
+		all = append(all, api.StackVolume{
 			Name: x.Name, ID: found.ID, NodeID: n.ID, Node: n.Name(), Service: x.Labels[state.LabelService],
 			Stays: stays,
 		})
@@ -96,14 +95,14 @@ func (s stackVolumes) created(v state.View) (all []ownapi.StackVolume) {
 		n := cmp.Or(v.Node(id), &state.Node{})
 		for _, x := range n.Volumes {
 			if x.Stack == s.stack {
-				all = append(all, ownapi.StackVolume{
+				all = append(all, api.StackVolume{
 					Name: x.Name, ID: x.ID, NodeID: id, Node: n.Name(), Away: true, Service: x.Service,
 				})
 			}
 		}
 	}
 	for _, l := range v.Cluster().LostVolumes {
-		lost := ownapi.StackVolume{Name: l.Name, ID: l.ID, Node: l.Node, Service: l.Service}
+		lost := api.StackVolume{Name: l.Name, ID: l.ID, Node: l.Node, Service: l.Service}
 		if l.Stack == s.stack && !slices.ContainsFunc(all, lost.Is) {
 			all = append(all, lost)
 		}
@@ -112,12 +111,12 @@ func (s stackVolumes) created(v state.View) (all []ownapi.StackVolume) {
 }
 
 // markDiscarded sets Discarded in what the nodes have listed.
-func markDiscarded(nodes []*state.Node, listed []ownapi.SwarmVolume) {
+func markDiscarded(nodes []*state.Node, listed []api.SwarmVolume) {
 	for _, n := range nodes {
 		for i := 0; len(n.Discards) > 0 && i < len(listed); i++ {
 			x := &listed[i]
-			found := state.Volume{Name: x.Name, Stack: x.Labels[state.LabelStack], ID: x.Labels[stackvolume.LabelVolumeID]}
-			if x.NodeID == n.ID && stackvolume.IsDiscarded(n, found) {
+			found := state.Volume{Name: x.Name, Stack: x.Labels[state.LabelStack], ID: x.Labels[state.LabelVolumeID]}
+			if x.NodeID == n.ID && state.IsDiscarded(n, found) {
 				x.Discarded = true
 			}
 		}
@@ -125,7 +124,7 @@ func markDiscarded(nodes []*state.Node, listed []ownapi.SwarmVolume) {
 }
 
 // discarded returns the stack's volumes that nodes have yet to delete.
-func (s stackVolumes) discarded(v state.View) (all []ownapi.StackVolume) {
+func (s stackVolumes) discarded(v state.View) (all []api.StackVolume) {
 	for _, n := range v.Nodes() {
 		for _, d := range n.Discards {
 			if d.Stack != s.stack || d.Done {
@@ -134,7 +133,7 @@ func (s stackVolumes) discarded(v state.View) (all []ownapi.StackVolume) {
 			if d.Err != "" && s.forDeployer {
 				d.Err = scope.CauseForAdmins
 			}
-			all = append(all, ownapi.StackVolume{
+			all = append(all, api.StackVolume{
 				Name: d.Name, ID: d.ID, NodeID: n.ID, Node: n.Name(), Away: s.silent[n.ID], Service: d.Service,
 				Discarded: true, Err: d.Err,
 			})
@@ -144,30 +143,30 @@ func (s stackVolumes) discarded(v state.View) (all []ownapi.StackVolume) {
 }
 
 // onlyUsed returns the other volumes of the stack's services, so that the user learns why they stay.
-func (s stackVolumes) onlyUsed(v state.View, listed []ownapi.StackVolume) (all []ownapi.StackVolume) {
+func (s stackVolumes) onlyUsed(v state.View, listed []api.StackVolume) (all []api.StackVolume) {
 	var mounted []string
 	for _, service := range servicesOf(v, s.stack) {
 		mounted = append(mounted, state.LocalVolumes(service.Spec.TaskTemplate.ContainerSpec)...)
 	}
 	for _, n := range v.Nodes() {
 		for _, x := range n.Volumes {
-			isListed := func(l ownapi.StackVolume) bool { return l.Name == x.Name && l.NodeID == n.ID }
+			isListed := func(l api.StackVolume) bool { return l.Name == x.Name && l.NodeID == n.ID }
 			if x.Stack != s.stack && slices.Contains(mounted, x.Name) && !slices.ContainsFunc(listed, isListed) {
 				all = append(all,
-					ownapi.StackVolume{Name: x.Name, NodeID: n.ID, Node: n.Name(), Stays: stackvolume.NotCreatedByStack})
+					api.StackVolume{Name: x.Name, NodeID: n.ID, Node: n.Name(), Stays: state.NotCreatedByStack})
 			}
 		}
 	}
 	for _, c := range v.ClusterVolumes() {
 		if c.Spec.Labels[state.LabelStack] == s.stack && !c.PendingDelete {
-			all = append(all, ownapi.StackVolume{Name: c.Spec.Name, Stays: "is a cluster volume"})
+			all = append(all, api.StackVolume{Name: c.Spec.Name, Stays: "is a cluster volume"})
 		}
 	}
 	return all
 }
 
 // whyNeeded returns why a volume that the stack has created outlives the stack's services, or "".
-func (s stackVolumes) whyNeeded(v state.View, mounters scope.Mounters, x ownapi.StackVolume) string {
+func (s stackVolumes) whyNeeded(v state.View, mounters scope.Mounters, x api.StackVolume) string {
 	for _, spec := range mounters.Of(state.Volume{Name: x.Name, Service: x.Service}) {
 		if spec.Labels[state.LabelStack] != s.stack {
 			return s.usedBy("service " + spec.Name)
@@ -249,7 +248,7 @@ func keepersOf(v state.View, set *state.VolumeSet, nodeID string) (names []strin
 
 // discardVolumes removes those of the stack's volumes that the request names, and returns the ones that stay.
 func (r request) discardVolumes() (any, error) {
-	var asked []ownapi.StackVolume
+	var asked []api.StackVolume
 	s, err := r.askForStackVolumes()
 	if err != nil {
 		return nil, err
@@ -257,10 +256,10 @@ func (r request) discardVolumes() (any, error) {
 	if err := httputils.ReadJSON(r.Request, &asked); err != nil {
 		return nil, err
 	}
-	var stay []ownapi.StackVolume
+	var stay []api.StackVolume
 	err = r.unscoped().transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		stay = []ownapi.StackVolume{}
-		var going []ownapi.StackVolume
+		stay = []api.StackVolume{}
+		var going []api.StackVolume
 		mounters := scope.NewMounters(v)
 		for _, x := range s.list(v) {
 			if x.Discarded || !slices.ContainsFunc(asked, x.Is) {
@@ -284,12 +283,12 @@ func (r request) discardVolumes() (any, error) {
 }
 
 // discardOps returns the changes after which nothing follows, restores or waits for the volumes.
-func discardOps(v state.View, stack string, going []ownapi.StackVolume) (ops []state.Op) {
+func discardOps(v state.View, stack string, going []api.StackVolume) (ops []state.Op) {
 	if len(going) == 0 {
 		return nil
 	}
 	goes := func(nodeID, name string) bool {
-		return slices.ContainsFunc(going, func(x ownapi.StackVolume) bool {
+		return slices.ContainsFunc(going, func(x api.StackVolume) bool {
 			return x.Name == name && (x.NodeID == nodeID || v.Node(nodeID) == nil)
 		})
 	}
@@ -305,7 +304,7 @@ func discardOps(v state.View, stack string, going []ownapi.StackVolume) (ops []s
 			n.Discards = append(n.Discards, state.Discard{Name: x.Name, Stack: stack, ID: x.ID, Service: x.Service})
 		}
 		if n != old {
-			stackvolume.HideDiscarded(n)
+			state.HideDiscarded(n)
 			ops = append(ops, updateOp(n))
 		}
 	}
@@ -317,7 +316,7 @@ func discardOps(v state.View, stack string, going []ownapi.StackVolume) (ops []s
 	// The swarm's object is always updated, so that a deployer's new use of a name is not decided on the same view.
 	c := v.Cluster().Clone()
 	c.LostVolumes = slices.DeleteFunc(c.LostVolumes, func(l state.LostVolume) bool {
-		return slices.ContainsFunc(going, ownapi.StackVolume{Name: l.Name, ID: l.ID}.Is)
+		return slices.ContainsFunc(going, api.StackVolume{Name: l.Name, ID: l.ID}.Is)
 	})
 	return append(ops, updateOp(c))
 }

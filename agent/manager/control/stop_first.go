@@ -8,7 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// StopFirst returns ownapi.Stats.StopFirst.
+// StopFirst returns api.Stats.StopFirst.
 func StopFirst(v state.View) (serviceIDs []string) {
 	for _, s := range v.Services() {
 		if s.Spec.Labels[state.LabelUpdateOrder] != state.OrderAuto { // nodes look for volumes only then

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -102,7 +102,7 @@ func (found *storeSurvey) add(ctx context.Context, v state.View, used *usedStore
 	_, restored := c.Restored()
 	isOurs := latest <= c.Generation()
 	if isOurs && used.hasBackup && !restored {
-		err := rehearsal.CheckNewest(ctx, store, v)
+		err := verify.CheckNewest(ctx, store, v)
 		isOurs = !errors.Is(err, snapshot.ErrReplaced) && !errors.Is(err, snapshot.ErrForeignBackup)
 		if isOurs {
 			return err
@@ -139,7 +139,7 @@ func (r request) takeOver() (any, error) {
 	case found.err != nil:
 		return nil, apierr.Conflict("the leader cannot read an off-site store, so nothing has changed: %w", found.err)
 	case !found.hasRival:
-		return ownapi.TakeOverOutcome{}, nil
+		return api.TakeOverOutcome{}, nil
 	}
 
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) { return takeOverOps(v, found, r.Now()) })
@@ -148,9 +148,9 @@ func (r request) takeOver() (any, error) {
 	}
 
 	if err := r.claimStores(ctx, found.err); err != nil {
-		return ownapi.TakeOverOutcome{Pending: err.Error()}, nil
+		return api.TakeOverOutcome{Pending: err.Error()}, nil
 	}
-	return ownapi.TakeOverOutcome{}, nil
+	return api.TakeOverOutcome{}, nil
 }
 
 // takeOverOps begins a generation that follows all others. Each set gets an epoch above its rival's, so that its

@@ -9,7 +9,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -148,7 +147,7 @@ func (v *taskView) errorOf(t *state.Task) reason.Message {
 // setAside returns why the leader leaves a task's service as it is, if it does.
 func (v *taskView) setAside(t *state.Task) reason.Message {
 	if s := v.Service(t.ServiceID); s != nil {
-		return oversize.WhySetAside(v.View, s)
+		return state.WhySetAside(v.View, s)
 	}
 	return reason.Message{}
 }

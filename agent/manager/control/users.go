@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state"
@@ -36,7 +36,7 @@ func checkNewUser(v state.View, req *access.Request) error {
 	a := v.Access()
 	switch {
 	case a == nil:
-		return checkAccessPort(v, cmp.Or(req.Port, ownapi.DefaultAccessPort))
+		return checkAccessPort(v, cmp.Or(req.Port, api.DefaultAccessPort))
 	case slices.ContainsFunc(a.Users, func(p state.User) bool { return p.Name == req.Name }):
 		return apierr.Conflict("%s has access already: renew or change it with `meshswarm access update %[1]s`; for a "+
 			"new file, first run `meshswarm access rm %[1]s`", req.Name)
@@ -75,7 +75,7 @@ func checkAccessPort(v state.View, port uint16) error {
 // grantAccess adds a user to c, and the authority before the first one.
 func grantAccess(c *state.Cluster, req *access.Request, creator string, now time.Time) (g access.Grant, err error) {
 	if c.Access == nil {
-		c.Access = &state.Access{Port: cmp.Or(req.Port, ownapi.DefaultAccessPort)}
+		c.Access = &state.Access{Port: cmp.Or(req.Port, api.DefaultAccessPort)}
 		if c.Access.Cert, c.Access.Key, err = access.NewAuthority(now); err != nil {
 			return g, err
 		}
@@ -126,7 +126,7 @@ func (r request) addUser() (any, error) {
 				return nil, err
 			}
 		}
-		creator := state.Clip(r.URL.Query().Get(ownapi.ParamUser), 64)
+		creator := state.Clip(r.URL.Query().Get(api.ParamUser), 64)
 		if grant, err = grantAccess(c, &req, creator, r.Now().Truncate(time.Second)); err != nil {
 			return nil, err
 		}

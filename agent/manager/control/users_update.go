@@ -7,18 +7,18 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // updateUser changes a user in place. The certificate only names its holder, so the user's file stays valid.
 func (r request) updateUser() (any, error) {
-	var update ownapi.AccessUpdate
+	var update api.AccessUpdate
 	if err := httputils.ReadJSON(r.Request, &update); err != nil {
 		return nil, err
 	}
-	var out ownapi.AccessUpdated
+	var out api.AccessUpdated
 	var before *state.Scope
 	engines := r.askEnginesOnce()
 	err := r.transaction(func(_ Cluster, v state.View) (_ []state.Op, err error) {
@@ -31,7 +31,7 @@ func (r request) updateUser() (any, error) {
 		if *user, err = update.Apply(*user, r.Now().Truncate(time.Second)); err != nil {
 			return nil, apierr.Invalid("%w", err)
 		}
-		out = ownapi.AccessUpdated{User: *user}
+		out = api.AccessUpdated{User: *user}
 		if user.Scope == nil {
 			return []state.Op{updateOp(c)}, nil
 		}
@@ -70,14 +70,14 @@ func findUser(a *state.Access, name string) *state.User {
 }
 
 // ExpiringUsers returns the users whose access ends soon, or has just ended.
-func ExpiringUsers(v state.View, now time.Time) (found []ownapi.ExpiringUser) {
+func ExpiringUsers(v state.View, now time.Time) (found []api.ExpiringUser) {
 	if v.Access() == nil {
 		return nil
 	}
 	for _, p := range v.Access().Users {
-		if p.Expires.Sub(now).Abs() < ownapi.ExpiryNotice {
-			brief := p.Expires.Sub(p.Created) <= ownapi.ExpiryNotice
-			found = append(found, ownapi.ExpiringUser{Name: p.Name, Expires: p.Expires, Brief: brief})
+		if p.Expires.Sub(now).Abs() < api.ExpiryNotice {
+			brief := p.Expires.Sub(p.Created) <= api.ExpiryNotice
+			found = append(found, api.ExpiringUser{Name: p.Name, Expires: p.Expires, Brief: brief})
 		}
 	}
 	return found

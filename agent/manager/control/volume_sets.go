@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -50,7 +50,7 @@ func (r request) moveVolume() (any, error) {
 }
 
 func (r request) failOver() (any, error) {
-	var f ownapi.Failover
+	var f api.Failover
 	if err := httputils.ReadJSON(r.Request, &f); err != nil {
 		return nil, err
 	}
@@ -254,15 +254,15 @@ func (r request) adoptVolume(n *state.Node, name string) error {
 
 // withSets fills in Set for each volume that is on its set's holder. With missing, it also adds the volumes that exist
 // only as snapshots. A path of a machine is no volume, and is never listed.
-func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.SwarmVolume {
+func withSets(v state.View, list []api.SwarmVolume, missing bool) []api.SwarmVolume {
 	for _, s := range v.VolumeSets() {
 		for _, name := range s.Volumes {
 			i := slices.IndexFunc(list,
-				func(x ownapi.SwarmVolume) bool { return x.Name == name && x.NodeID == s.Holder })
+				func(x api.SwarmVolume) bool { return x.Name == name && x.NodeID == s.Holder })
 			if i >= 0 {
 				list[i].Set = s
 			} else if missing && len(s.Paths) == 0 {
-				x := ownapi.SwarmVolume{NodeID: s.Holder, Node: "none", Away: true, Set: s}
+				x := api.SwarmVolume{NodeID: s.Holder, Node: "none", Away: true, Set: s}
 				if s.InPlace {
 					x.Node = s.HolderName
 				}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/state"
@@ -14,8 +14,8 @@ import (
 )
 
 // ListSites returns all sites with their certificates, in the order of their routes. It contains no key material.
-func ListSites(v state.View, now time.Time) []ownapi.Site {
-	all, settings := []ownapi.Site{}, v.WebSettings()
+func ListSites(v state.View, now time.Time) []api.Site {
+	all, settings := []api.Site{}, v.WebSettings()
 	closed := map[bool][]string{true: closedOn(v, settings.HTTPPort), false: closedOn(v, settings.HTTPSPort)}
 	allClosed := cert.PortsClosed(v)
 	var served []state.ServiceSite
@@ -24,9 +24,9 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 	v.ServedSites(func(service *state.Service, site state.Site) {
 		served = append(served, state.ServiceSite{Service: service.Spec.Name, Site: &site})
 		stacks = append(stacks, service.Spec.Labels[state.LabelStack])
-		out := ownapi.Site{
+		out := api.Site{
 			Route: site.Route(), Host: site.Host, URL: settings.URL(site), Port: site.Port, Redirect: site.Redirect,
-			ServiceID: service.ID, Service: service.Spec.Name, State: ownapi.SiteReady, ClosedOn: closed[site.HTTP],
+			ServiceID: service.ID, Service: service.Spec.Name, State: api.SiteReady, ClosedOn: closed[site.HTTP],
 			Status: site.Status, MaxBody: site.MaxBody, Rate: site.Rate,
 		}
 		var problem, dnsProblem reason.Message
@@ -57,16 +57,16 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 		all[i].OpenProblem = openProblem.String()
 		all[i].Reasons = reason.TableOf(append(problems[i], authProblem, openProblem)...)
 	}
-	slices.SortFunc(all, func(a, b ownapi.Site) int { return strings.Compare(a.Route, b.Route) })
+	slices.SortFunc(all, func(a, b api.Site) int { return strings.Compare(a.Route, b.Route) })
 	return all
 }
 
 // OpenSites returns the sites that have an OpenProblem.
-func OpenSites(v state.View, now time.Time) []ownapi.Site {
+func OpenSites(v state.View, now time.Time) []api.Site {
 	if len(v.OpenRoutes()) == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(ListSites(v, now), func(s ownapi.Site) bool { return s.OpenProblem == "" })
+	return slices.DeleteFunc(ListSites(v, now), func(s api.Site) bool { return s.OpenProblem == "" })
 }
 
 // wrongPort returns the warning about a task that listens elsewhere than on a site's port, if there is one.
@@ -90,9 +90,9 @@ func closedOn(v state.View, port uint16) (names []string) {
 }
 
 // describeCertificate adds a certificate and its state to s, and returns its problem, if it has one.
-func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, now time.Time) reason.Message {
+func describeCertificate(s *api.Site, c *state.Certificate, allClosed bool, now time.Time) reason.Message {
 	if c == nil {
-		s.State = ownapi.SitePending
+		s.State = api.SitePending
 		return reason.Message{}
 	}
 	s.Source, s.Issuer, s.Expires = c.Source, c.Issuer, c.NotAfter
@@ -112,14 +112,14 @@ func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, n
 	case allClosed && (c.Failure != nil || now.After(c.RenewAt)):
 		problem = reason.Public("no node can open a port for sites, and the CA is not asked until one can")
 	case !valid:
-		s.State = ownapi.SitePending
+		s.State = api.SitePending
 		return reason.Message{}
 	default:
 		return reason.Message{}
 	}
-	s.State = ownapi.SiteFailed
+	s.State = api.SiteFailed
 	if valid {
-		s.State = ownapi.SiteAtRisk
+		s.State = api.SiteAtRisk
 	}
 	return problem
 }
@@ -128,7 +128,7 @@ func (r request) listSites() (any, error) { return r.visibleSites() }
 
 func (r request) siteAuthority() (any, error) {
 	if c := r.view.Cluster(); c != nil && c.SiteAuthority != nil {
-		return ownapi.SiteAuthority{Cert: string(c.SiteAuthority.Cert)}, nil
+		return api.SiteAuthority{Cert: string(c.SiteAuthority.Cert)}, nil
 	}
 	return nil, apierr.NotFound("the swarm has no authority for sites yet: it makes one for the first site whose " +
 		"name ends in .internal, .test, .localhost or .home.arpa")

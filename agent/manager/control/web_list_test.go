@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -19,18 +19,18 @@ func TestListSites(t *testing.T) {
 		stored state.Certificate
 		want   string
 	}{
-		"ordered":        {state.Certificate{}, ownapi.SitePending},
-		"refused":        {state.Certificate{Failure: failure}, ownapi.SiteFailed},
-		"being renewed":  {state.Certificate{NotAfter: future, RenewAt: past}, ownapi.SiteReady},
-		"not renewed":    {state.Certificate{NotAfter: future, Failure: failure}, ownapi.SiteAtRisk},
-		"expired":        {state.Certificate{NotAfter: past, Failure: failure}, ownapi.SiteFailed},
-		"own":            {state.Certificate{Secrets: "id", NotAfter: future, RenewAt: future}, ownapi.SiteReady},
-		"own, ends soon": {state.Certificate{Secrets: "id", NotAfter: future, RenewAt: past}, ownapi.SiteAtRisk},
-		"own, has ended": {state.Certificate{Secrets: "id", NotAfter: past, RenewAt: past}, ownapi.SiteFailed},
+		"ordered":        {state.Certificate{}, api.SitePending},
+		"refused":        {state.Certificate{Failure: failure}, api.SiteFailed},
+		"being renewed":  {state.Certificate{NotAfter: future, RenewAt: past}, api.SiteReady},
+		"not renewed":    {state.Certificate{NotAfter: future, Failure: failure}, api.SiteAtRisk},
+		"expired":        {state.Certificate{NotAfter: past, Failure: failure}, api.SiteFailed},
+		"own":            {state.Certificate{Secrets: "id", NotAfter: future, RenewAt: future}, api.SiteReady},
+		"own, ends soon": {state.Certificate{Secrets: "id", NotAfter: future, RenewAt: past}, api.SiteAtRisk},
+		"own, has ended": {state.Certificate{Secrets: "id", NotAfter: past, RenewAt: past}, api.SiteFailed},
 	} {
 		c.stored.Host = "a.test"
 		got := ListSites(siteView(t, siteService("a", "a.test/plain:80,http a.test:80"), &c.stored), now)
-		if len(got) != 2 || got[0].State != c.want || got[1].State != ownapi.SiteReady {
+		if len(got) != 2 || got[0].State != c.want || got[1].State != api.SiteReady {
 			t.Errorf("%s: got %+v, want %s", name, got, c.want)
 		}
 	}
@@ -49,12 +49,12 @@ func TestListCoveredSites(t *testing.T) {
 		own      *state.Certificate
 		want     [3]string // state, issuer and wildcard
 	}{
-		"issued":        {issued, nil, [3]string{ownapi.SiteReady, "CA", wildcard}},
-		"ordered":       {state.Certificate{}, nil, [3]string{ownapi.SitePending, "", wildcard}},
-		"not renewed":   {failing, nil, [3]string{ownapi.SiteAtRisk, "CA", wildcard}},
-		"from a secret": {secret, nil, [3]string{ownapi.SitePending, "", ""}},
+		"issued":        {issued, nil, [3]string{api.SiteReady, "CA", wildcard}},
+		"ordered":       {state.Certificate{}, nil, [3]string{api.SitePending, "", wildcard}},
+		"not renewed":   {failing, nil, [3]string{api.SiteAtRisk, "CA", wildcard}},
+		"from a secret": {secret, nil, [3]string{api.SitePending, "", ""}},
 		"own is refused": {
-			issued, &state.Certificate{Host: host, Failure: failure}, [3]string{ownapi.SiteAtRisk, "CA", ""},
+			issued, &state.Certificate{Host: host, Failure: failure}, [3]string{api.SiteAtRisk, "CA", ""},
 		},
 	} {
 		c.wildcard.Host = wildcard
@@ -75,7 +75,7 @@ func TestSiteWaitsForAPort(t *testing.T) {
 	v := siteView(t, service, closed, &state.Certificate{Host: "shop.example.org"})
 
 	const want = "no node can open a port"
-	if got := ListSites(v, time.Now())[0]; got.State != ownapi.SiteFailed || !strings.Contains(got.Problem, want) {
+	if got := ListSites(v, time.Now())[0]; got.State != api.SiteFailed || !strings.Contains(got.Problem, want) {
 		t.Errorf("got %+v, want %q", got, want)
 	}
 }

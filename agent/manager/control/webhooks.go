@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -20,10 +20,10 @@ func findWebhook(v state.View, name string) (int, error) {
 	return i, nil
 }
 
-func (r request) listWebhooks() (any, error) { return ownapi.WebhooksOf(r.view.Webhooks()...), nil }
+func (r request) listWebhooks() (any, error) { return api.WebhooksOf(r.view.Webhooks()...), nil }
 
 func (r request) createWebhook() (any, error) {
-	var spec ownapi.WebhookSpec
+	var spec api.WebhookSpec
 	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (r request) createWebhook() (any, error) {
 		c.Webhooks = append(c.Webhooks, *w)
 		return []state.Op{updateOp(c)}, nil
 	})
-	return ownapi.WebhooksOf(*w)[0], err
+	return api.WebhooksOf(*w)[0], err
 }
 
 func (r request) removeWebhook() (any, error) {

@@ -19,7 +19,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -342,7 +341,7 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 		n.Paths = f.Paths
 	}
 	if f.Volumes != nil {
-		stackvolume.SettleDiscards(n)
+		state.SettleDiscards(n)
 	}
 	if s.peer.Expiry.After(n.CertExpiry) {
 		n.CertExpiry = s.peer.Expiry

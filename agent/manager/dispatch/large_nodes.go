@@ -8,7 +8,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -62,5 +61,5 @@ func asFull(n, old *state.Node) {
 	n.Volumes, n.Paths, n.BindSources, n.UsedDuplicates = old.Volumes, old.Paths, old.BindSources, old.UsedDuplicates
 	n.MachinePaths = old.MachinePaths
 	n.Status.State = swarm.NodeStateDisconnected
-	n.SetMessage(reason.Public(oversize.FullNode))
+	n.SetMessage(reason.Public(state.FullNode))
 }

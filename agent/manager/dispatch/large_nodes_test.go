@@ -8,7 +8,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	oversize "github.com/meshswarm/meshswarm/state"
 )
 
 // leaveRoom gives a node a label that leaves about so many bytes of an entry.
@@ -61,7 +60,7 @@ func TestFullNodeKeepsItsSession(t *testing.T) {
 	s := m.raw("n1")
 	s.send(upMessage{Facts: &facts})
 	f.becomes("n1", swarm.NodeStateDisconnected)
-	if got := f.store.View().Node("n1").Status.Message; got != oversize.FullNode {
+	if got := f.store.View().Node("n1").Status.Message; got != state.FullNode {
 		t.Errorf("the node's message is %q", got)
 	}
 	change(f, f.store.View().Node("n1"), func(n *state.Node) { n.Spec.Labels = nil })

@@ -10,12 +10,11 @@ import (
 	"sync"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/state"
-	storewait "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -106,7 +105,7 @@ func (n Notifier) Run(ctx context.Context) {
 	defer l.requests.Wait()
 	ticks := make(chan struct{})
 	l.requests.Go(func() {
-		for range storewait.TicksWhile(ctx, n.Cluster.Store(), tick, hasWebhooks) {
+		for range state.TicksWhile(ctx, n.Cluster.Store(), tick, hasWebhooks) {
 			select {
 			case ticks <- struct{}{}:
 			case <-ctx.Done():
@@ -207,7 +206,7 @@ func (l *loop) problems(ctx context.Context) (found []health.Problem, complete b
 		}}, false
 	}
 	// An image that was built in the swarm starts out on a single node, which is a problem only if copying it fails.
-	swarm.Stats.LoneImages = slices.DeleteFunc(swarm.Stats.LoneImages, func(i ownapi.LoneImage) bool {
+	swarm.Stats.LoneImages = slices.DeleteFunc(swarm.Stats.LoneImages, func(i api.LoneImage) bool {
 		return i.Error == ""
 	})
 	_, found = health.Public(swarm, time.Now())

@@ -7,7 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/feature"
 )
 
@@ -25,7 +25,7 @@ func hasDataInUnnamed(spec *swarm.ServiceSpec) bool {
 	}
 
 	mayHaveTheData := func(d state.Data) bool {
-		return !d.ReadOnly && (!database.IsServer(c.Image) || database.KeepsFilesAt(c.Image, d.Target))
+		return !d.ReadOnly && (!dbimage.IsServer(c.Image) || dbimage.KeepsFilesAt(c.Image, d.Target))
 	}
 	return !slices.ContainsFunc(state.DataOf(spec, nil), mayHaveTheData)
 }

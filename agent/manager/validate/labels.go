@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // habits are the values of state.LabelHabits.
@@ -65,8 +65,8 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if err := validateSites(s); err != nil {
 				return err
 			}
-		case k == egresslist.Label:
-			if _, err := egresslist.Parse(value); err != nil {
+		case k == egress.Label:
+			if _, err := egress.Parse(value); err != nil {
 				return apierr.Invalid("invalid label %s: %w", k, err)
 			}
 		case k == state.LabelRebalance:
@@ -88,7 +88,7 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 		default:
 			known := slices.Concat(state.TaskLabels, scheduleLabels,
 				[]string{state.LabelRebalance, state.LabelUpdateOrder, state.LabelProbe, state.LabelUpdateTimeout,
-					state.LabelUpdateSnapshot, state.LabelWeb, egresslist.Label, volumeLabels + "*"})
+					state.LabelUpdateSnapshot, state.LabelWeb, egress.Label, volumeLabels + "*"})
 			return apierr.Invalid("unknown label %s: of those that start with %q there are %s and %sPORT/PROTOCOL",
 				k, state.LabelPrefix, strings.Join(known, ", "), state.LabelPublish)
 		}

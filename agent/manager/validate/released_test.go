@@ -12,8 +12,8 @@ import (
 )
 
 // TestReleasedLabels: the sources still contain all labels of a released version, and services accept this program's
-// labels with the same values. Prefixes of labels end with a dot. agent/worker/executor tests the labels of containers and
-// volumes.
+// labels with the same values. Prefixes of labels end with a dot. agent/worker/executor tests the labels of containers
+// and volumes.
 func TestReleasedLabels(t *testing.T) {
 	today := map[string]string{}
 	one := uint64(1)

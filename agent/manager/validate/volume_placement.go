@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // validateVolumePlacement checks state.LabelVolumePlacement. It refuses replicas that would share the files of a
@@ -43,10 +43,10 @@ func holdsDatabase(image string, m mount.Mount) bool {
 		return false
 	}
 	target := path.Clean(m.Target)
-	if database.IsDataDir(target) {
+	if dbimage.IsDataDir(target) {
 		return true
 	}
 	// Elsewhere, files from the checkout are the server's settings or scripts.
 	mayBeData := !state.IsSeeded(m) || path.Base(target) == "data" || strings.HasPrefix(target, "/var/lib/")
-	return database.IsServer(image) && mayBeData
+	return dbimage.IsServer(image) && mayBeData
 }

@@ -6,6 +6,6 @@
 // take over. Inspect reports in advance what would prevent that: a package that owns the file, a directory that belongs
 // to another account, or capabilities that the new file would lack.
 //
-// The package starts no agent and installs nothing: agent/node/parent does, once the new agent is healthy. A Store is safe
-// for concurrent use, and has no goroutines.
+// The package starts no agent and installs nothing: agent/node/parent does, once the new agent is healthy. A Store is
+// safe for concurrent use, and has no goroutines.
 package binary

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -24,7 +24,7 @@ func (s *Settings) MeshAddrs() error {
 	bind, at := s.Listen.Addr(), s.Advertise.Addr()
 	if s.DataPathAddr != "" {
 		a, err := addrPort(s.DataPathAddr, s.DataPathPort)
-		if errors.Is(err, host.ErrAddrMissing) {
+		if errors.Is(err, hostnet.ErrAddrMissing) {
 			return fmt.Errorf("--data-path-addr %s: %w", s.DataPathAddr, err)
 		}
 		if err != nil || a.Port() != s.DataPathPort || a.Addr().IsUnspecified() {
@@ -60,7 +60,7 @@ func (s *Settings) advertiseAt() error {
 	ip := s.Listen.Addr()
 	if ip.IsUnspecified() {
 		var err error
-		if ip, err = host.OwnAddr(); err != nil {
+		if ip, err = hostnet.OwnAddr(); err != nil {
 			return err
 		}
 	}
@@ -70,7 +70,7 @@ func (s *Settings) advertiseAt() error {
 
 // addrPort parses ip, ip:port or :port; an empty string is every address. The name of a network interface is its
 // address.
-func addrPort(v string, port uint16) (netip.AddrPort, error) { return hostPort(v, port, host.Parse) }
+func addrPort(v string, port uint16) (netip.AddrPort, error) { return hostPort(v, port, hostnet.Parse) }
 
 // hostPort is like addrPort, but uses parse to turn the host part into an address.
 func hostPort(v string, port uint16, parse func(string) (netip.Addr, error)) (netip.AddrPort, error) {
@@ -103,10 +103,10 @@ func hostPort(v string, port uint16, parse func(string) (netip.Addr, error)) (ne
 // lookupTimeout is how long the name of an address may take to be looked up.
 const lookupTimeout = 5 * time.Second
 
-// lookupHost is like host.Parse, but also accepts a host name. If the name has several addresses, it prefers last, the
-// address that was used before, and then IPv4.
+// lookupHost is like hostnet.Parse, but also accepts a host name. If the name has several addresses, it prefers last,
+// the address that was used before, and then IPv4.
 func lookupHost(ctx context.Context, v string, last netip.Addr) (netip.Addr, error) {
-	ip, err := host.Parse(v)
+	ip, err := hostnet.Parse(v)
 	if err == nil || !hostName.MatchString(v) {
 		return ip, err
 	}
@@ -114,7 +114,7 @@ func lookupHost(ctx context.Context, v string, last netip.Addr) (netip.Addr, err
 	defer cancel()
 	addrs, lookupErr := net.DefaultResolver.LookupNetIP(ctx, "ip", v)
 	if lookupErr != nil || len(addrs) == 0 {
-		return ip, host.AddrMissingError(
+		return ip, hostnet.AddrMissingError(
 			fmt.Sprintf("%v, and as a host name it cannot be looked up: %v", err, lookupErr))
 	}
 	if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Unmap() == last }) {
@@ -165,10 +165,10 @@ func (s *Settings) AddrNow(ctx context.Context, old netip.AddrPort) (netip.AddrP
 	if !s.Listen.Addr().IsUnspecified() {
 		return old, nil
 	}
-	if host.CheckAddr(s.Advertise.Addr()) == nil { // also after a time without it
+	if hostnet.CheckAddr(s.Advertise.Addr()) == nil { // also after a time without it
 		return s.Advertise, nil
 	}
-	ip, err := host.OwnAddr()
+	ip, err := hostnet.OwnAddr()
 	return netip.AddrPortFrom(ip, old.Port()), err
 }
 
@@ -206,7 +206,7 @@ func (s *Settings) CheckAddrs(identity *secrets.Identity) error {
 		flag string
 		addr netip.Addr
 	}{{"--listen-addr", s.Listen.Addr()}, {"--data-path-addr", s.MeshBind.Addr()}} {
-		if err := host.CheckAddr(at.addr); err != nil {
+		if err := hostnet.CheckAddr(at.addr); err != nil {
 			return fmt.Errorf("%w; %s names it, now or at an earlier start", err, at.flag)
 		}
 	}
@@ -215,7 +215,7 @@ func (s *Settings) CheckAddrs(identity *secrets.Identity) error {
 	}
 	for id, n := range datadir.LastAssignments(s.DataDir, identity).Nodes {
 		if id != identity.NodeID() && n.Mesh.Endpoint.IsValid() && !n.Mesh.Endpoint.Addr().IsLoopback() {
-			return host.AddrMissingError("this machine has no address by which other nodes reach it")
+			return hostnet.AddrMissingError("this machine has no address by which other nodes reach it")
 		}
 	}
 	return nil

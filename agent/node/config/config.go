@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/meshswarm/meshswarm/agent/manager"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/node/parent"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
@@ -384,7 +384,7 @@ func (s *Settings) NewSwarm() manager.SwarmConfig {
 		Availability:    s.Availability,
 	}
 	var err error
-	if c.HostPrefixes, err = host.Prefixes(); err != nil {
+	if c.HostPrefixes, err = hostnet.Prefixes(); err != nil {
 		s.Logger.Warn("list the host's networks", "err", err)
 	}
 	if len(c.DefaultAddrPool) == 0 {

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/durable"
 	"github.com/meshswarm/meshswarm/secrets/sealedfile"
@@ -125,8 +125,8 @@ func (c Config) Complete() (old Stored, whole Config, s Settings, err error) {
 	whole = c
 	whole.Flags = c.Flags.or(old.Flags)
 	s, err = NewSettings(whole)
-	if errors.Is(err, host.ErrAddrMissing) {
-		choosesLater := c.NoSwarm && errors.Is(err, host.ErrAmbiguousAddr)
+	if errors.Is(err, hostnet.ErrAddrMissing) {
+		choosesLater := c.NoSwarm && errors.Is(err, hostnet.ErrAmbiguousAddr)
 		if choosesLater || datadir.IsMember(c.DataDir) { // a member waits for its addresses
 			err = nil
 		}

@@ -15,14 +15,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
-	web "github.com/meshswarm/meshswarm/agent/site"
+	"github.com/meshswarm/meshswarm/agent/site"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // assignmentsConfig holds the functions that apply and store assignments.
@@ -39,7 +39,7 @@ type assignmentsConfig struct {
 	save   func(state.Assignments) error
 	log    *slog.Logger
 	// sites may be nil.
-	sites *web.Server
+	sites *site.Server
 }
 
 // Assignments holds what the leader assigned last, and applies it: first the tables of the data plane, then the mesh's
@@ -132,7 +132,7 @@ func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 // equalAfterCrash reports whether a restarted node could use either version of a task.
 func equalAfterCrash(a, b state.AssignedTask) bool {
 	sameLabels := maps.Equal(a.ServiceLabels, b.ServiceLabels)
-	sameList := sameLabels || egresslist.In(a.ServiceLabels).Equal(egresslist.In(b.ServiceLabels))
+	sameList := sameLabels || egress.In(a.ServiceLabels).Equal(egress.In(b.ServiceLabels))
 	return equallyStopped(a, b) && sameList && a.Machine.Equal(b.Machine)
 }
 

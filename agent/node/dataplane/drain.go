@@ -149,7 +149,7 @@ func (as *Assignments) served(service string) bool {
 	return false
 }
 
-// Drain is task.Config.Drain: it delays a task's stop signal for its clients.
+// Drain is worker.Config.Drain: it delays a task's stop signal for its clients.
 func (p *Plane) Drain(ctx context.Context, t state.AssignedTask) error {
 	return drainer{
 		awaitApplied: p.cfg.WaitForIndex,

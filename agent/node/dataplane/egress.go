@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // learnedFile has the addresses that a task has looked up. It is in the sandbox's directory, and so ends with the task.
@@ -39,7 +39,7 @@ type egressLists struct {
 
 type assignedList struct {
 	labels map[string]string
-	list   *egresslist.List
+	list   *egress.List
 	// rule follows from machine and list. service and version are those of the task.
 	machine state.TaskMachine
 	rule    firewall.MachineRule
@@ -78,7 +78,7 @@ func (e *egressLists) assign(a state.Assignments) {
 			next[id] = last
 			continue
 		}
-		list := egresslist.In(t.ServiceLabels)
+		list := egress.In(t.ServiceLabels)
 		next[id] = assignedList{
 			labels: t.ServiceLabels, list: list, machine: t.Machine, rule: machineRuleOf(t, list),
 			service: t.Task.ServiceID, version: t.Task.ServiceVersion(),
@@ -106,7 +106,7 @@ func (e *egressLists) open(t state.AssignedTask) *firewall.Filter {
 	if current, ok := e.assigned[id]; ok {
 		task.List, task.Machine = current.list, current.rule
 	} else {
-		task.List = egresslist.In(t.ServiceLabels)
+		task.List = egress.In(t.ServiceLabels)
 		task.Machine = machineRuleOf(t, task.List)
 	}
 	e.filters[id] = e.firewall.Open(task)

@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 const (
@@ -30,7 +30,7 @@ const (
 //
 // The task may have cached the address of a newly listed name under an earlier agent, which had no reason to store it.
 // The node therefore looks up such names itself, unless the task has name servers of its own.
-func (e *egressLists) changeLocked(t state.AssignedTask, f *firewall.Filter, list *egresslist.List) {
+func (e *egressLists) changeLocked(t state.AssignedTask, f *firewall.Filter, list *egress.List) {
 	last := f.List()
 	f.SetList(list)
 	if list == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 func newTestLists(t *testing.T) *egressLists {
@@ -26,7 +26,7 @@ func newTestLists(t *testing.T) *egressLists {
 func listedTask(list string, desired swarm.TaskState) state.AssignedTask {
 	t := state.AssignedTask{Task: state.Task{ID: "t", ServiceID: "s", DesiredState: desired}}
 	if list != "" {
-		t.ServiceLabels = map[string]string{egresslist.Label: list}
+		t.ServiceLabels = map[string]string{egress.Label: list}
 	}
 	return t
 }
@@ -118,7 +118,7 @@ func TestChangedListIsSavedAtOnce(t *testing.T) {
 	var saved []string
 	c := Config{Tasks: func(map[string]state.AssignedTask) {}}.assignments()
 	c.save = func(a state.Assignments) error {
-		saved = append(saved, egresslist.In(a.Tasks["t"].ServiceLabels).String())
+		saved = append(saved, egress.In(a.Tasks["t"].ServiceLabels).String())
 		return nil
 	}
 	as := newAssignments(c)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
@@ -14,10 +14,10 @@ import (
 // be worse than one that is tried elsewhere.
 type HostPorts struct {
 	Free   func(protocol string, port uint16, at []netip.Addr) error      // netstack.PortFree
-	Holder func(ctx context.Context, protocol string, port uint16) string // docker.Executor.Publisher
+	Holder func(ctx context.Context, protocol string, port uint16) string // executor.Executor.Publisher
 }
 
-// Permit implements task.Config.Permit: it rejects a task if one of its host-mode ports cannot be opened. A large
+// Permit implements worker.Config.Permit: it rejects a task if one of its host-mode ports cannot be opened. A large
 // range is not checked: the task can do without some of its ports, and the data plane reports those.
 func (h HostPorts) Permit(ctx context.Context, t state.AssignedTask) error {
 	if t.EndpointSpec == nil {
@@ -27,7 +27,7 @@ func (h HostPorts) Permit(ctx context.Context, t state.AssignedTask) error {
 		if state.Ingress(p) || p.PublishedPort == 0 {
 			continue
 		}
-		if p.PublishedPort < uint32(host.MinPort()) && state.OwnNetworkOf(&t.Spec) != "" {
+		if p.PublishedPort < uint32(hostnet.MinPort()) && state.OwnNetworkOf(&t.Spec) != "" {
 			continue // the engine opens it, and may have the privilege for it
 		}
 		protocol := string(state.Protocol(p))

@@ -9,15 +9,15 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // machineRuleOf returns which ports of this machine a task reaches. list is the task's egress list.
-func machineRuleOf(t state.AssignedTask, list *egresslist.List) firewall.MachineRule {
+func machineRuleOf(t state.AssignedTask, list *egress.List) firewall.MachineRule {
 	rule := firewall.MachineRule{List: list}
 	spec := t.Spec.ContainerSpec
 	if spec != nil {
-		rule.Hosts = egresslist.HostAddresses(spec.Hosts)
+		rule.Hosts = egress.HostAddresses(spec.Hosts)
 		rule.Closed = t.Spec.NetworkAttachmentSpec != nil && spec.Labels[state.LabelMachineClosed] != ""
 	}
 	if !t.Machine.Closed { // only admins run standalone containers, so their hosts need no approval
@@ -27,7 +27,7 @@ func machineRuleOf(t state.AssignedTask, list *egresslist.List) firewall.Machine
 	rule.Closed = true
 	rule.List = list.Among(t.Machine.Approved, state.NameServers(spec))
 	rule.Hosts = slices.DeleteFunc(rule.Hosts, func(address string) bool {
-		return !slices.Contains(t.Machine.Approved, egresslist.HostEntry(address))
+		return !slices.Contains(t.Machine.Approved, egress.HostEntry(address))
 	})
 	return rule
 }

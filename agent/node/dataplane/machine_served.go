@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 
 	"github.com/meshswarm/meshswarm/agent/node/handover"
-	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -48,8 +48,8 @@ func newServedPorts(sockets *handover.Sockets, proxyURL string) *servedPorts {
 	s := &servedPorts{sockets: sockets}
 	s.assign(state.Assignments{})
 
-	stored := buildproxy.NewBuildProxy(&httpproxy.Config{HTTPSProxy: proxyURL})
-	for _, address := range slices.Concat(stored.Addresses(), buildproxy.NewBuildProxy(nil).Addresses()) {
+	stored := proxyenv.NewBuildProxy(&httpproxy.Config{HTTPSProxy: proxyURL})
+	for _, address := range slices.Concat(stored.Addresses(), proxyenv.NewBuildProxy(nil).Addresses()) {
 		if host, port, err := net.SplitHostPort(address); err == nil {
 			s.proxies = append(s.proxies, &httpProxy{host: host, port: port})
 		}

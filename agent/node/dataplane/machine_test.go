@@ -9,10 +9,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/node/handover"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 func TestOnlyApprovedEntriesOpenTheMachine(t *testing.T) {
@@ -21,7 +21,7 @@ func TestOnlyApprovedEntriesOpenTheMachine(t *testing.T) {
 	task.Machine = state.TaskMachine{
 		Closed: true, Approved: []string{"host 172.17.0.1", "10.0.0.0/8", "db.example.com"},
 	}
-	list := egresslist.In(task.ServiceLabels)
+	list := egress.In(task.ServiceLabels)
 
 	rule := machineRuleOf(task, list)
 	if !rule.Closed || !slices.Equal(rule.Hosts, []string{"172.17.0.1"}) {
@@ -42,7 +42,7 @@ func TestMachineRuleOfContainers(t *testing.T) {
 		container := state.AttachedContainer{Hosts: []string{"db:host-gateway", "six:2001:db8::1"}}
 		container.MachineClosed = closed
 
-		rule := machineRuleOf(state.AssignedTask{Spec: docker.AttachmentSpec(container)}, nil)
+		rule := machineRuleOf(state.AssignedTask{Spec: executor.AttachmentSpec(container)}, nil)
 		if rule.Closed != closed || !slices.Equal(rule.Hosts, []string{"host-gateway", "2001:db8::1"}) {
 			t.Errorf("closed %t: got %+v", closed, rule)
 		}

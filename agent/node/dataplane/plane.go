@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
-	web "github.com/meshswarm/meshswarm/agent/site"
+	"github.com/meshswarm/meshswarm/agent/site"
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/mesh/relay"
@@ -51,9 +51,9 @@ type Config struct {
 	WaitForIndex   func(ctx context.Context, index uint64) error
 	WaitForApplied func(ctx context.Context) error
 	// WebKeys has the certificates of sites. They are still needed after a handover.
-	WebKeys web.Keys
-	// RecordRequest stores a request of a site for `web logs` (web.Config.Record).
-	RecordRequest func(site logs.Source, r logs.Request)
+	WebKeys site.Keys
+	// RecordRequest stores a request of a site for `web logs` (site.Config.Record).
+	RecordRequest func(source logs.Source, r logs.Request)
 }
 
 // Plane is a member's netstack, mesh and relay client, and the code that applies its assignments to them. It stops with
@@ -67,7 +67,7 @@ type Plane struct {
 	Tasks       *TaskAttacher
 	Keys        *MeshKeys
 	Rekeyer     *Rekeyer
-	Web         *web.Server
+	Web         *site.Server
 	// Budget limits the memory of Stack and Web together.
 	Budget *budget.Account
 	// Firewall has the record of what the egress lists have refused.
@@ -97,7 +97,7 @@ func New(c Config) (*Plane, error) {
 		reachable: p.Mesh.Reachable,
 		dial:      p.Stack.DialPeer,
 	}
-	p.Web = web.New(web.Config{
+	p.Web = site.New(site.Config{
 		NodeID:          c.NodeID,
 		Dial:            p.Stack.DialTask,
 		RelayKeepalives: p.Stack.RelayKeepalives,

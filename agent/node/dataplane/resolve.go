@@ -6,14 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // Resolve returns the tasks that a connection to a name or an address may reach in one network, by the tables that a
 // node in that network has. known is false if nothing in the network has that name or address.
-func Resolve(store state.View, networkID, host string) (targets []ownapi.Target, known bool) {
+func Resolve(store state.View, networkID, host string) (targets []api.Target, known bool) {
 	v := view{Assignments: assign.Members(store, networkID)}
 	var endpoints []state.Endpoint
 	owners := map[netip.Addr]string{}
@@ -51,7 +51,7 @@ func Resolve(store state.View, networkID, host string) (targets []ownapi.Target,
 	}
 	for _, a := range addrs {
 		if task := owners[a]; task != "" {
-			targets = append(targets, ownapi.Target{Task: task, Addr: a})
+			targets = append(targets, api.Target{Task: task, Addr: a})
 		}
 	}
 	return targets, known || targets != nil

@@ -6,22 +6,22 @@ import (
 	"net/netip"
 	"slices"
 
-	web "github.com/meshswarm/meshswarm/agent/site"
+	"github.com/meshswarm/meshswarm/agent/site"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // addSites adds the web ports to the tables, if there are sites, and the places where this node's tasks serve them.
-func (v view) addSites(t *netstack.Tables, server *web.Server) {
+func (v view) addSites(t *netstack.Tables, server *site.Server) {
 	var open []uint16
 	t.SiteHosts, t.SitePorts = map[string]bool{}, map[uint16]func(net.Conn){}
 	for _, s := range v.Services {
 		if s.Web == nil {
 			continue
 		}
-		for _, site := range s.Web.Sites {
-			t.SiteHosts[site.Host] = true
+		for _, route := range s.Web.Sites {
+			t.SiteHosts[route.Host] = true
 		}
 		for _, port := range s.Web.Settings.Ports(s.Web.Sites) {
 			if slices.Contains(open, port) {
@@ -51,16 +51,16 @@ func (v view) addSites(t *netstack.Tables, server *web.Server) {
 	}
 }
 
-// Listeners returns the TCP addresses on which a task listens. It implements task.Config.Listeners.
+// Listeners returns the TCP addresses on which a task listens. It implements worker.Config.Listeners.
 func (p *Plane) Listeners(ctx context.Context, task string) ([]netip.AddrPort, error) {
 	return sandbox.Listeners(ctx, p.sandboxDir(task))
 }
 
 // Probe sends a task a test request for a site, at the address that the proxies will use. It returns "" if the task
-// passes. It implements task.Config.Probe.
-func (p *Plane) Probe(ctx context.Context, t state.AssignedTask, site state.Site) (failure string) {
+// passes. It implements worker.Config.Probe.
+func (p *Plane) Probe(ctx context.Context, t state.AssignedTask, route state.Site) (failure string) {
 	if len(t.Task.Networks) == 0 || len(t.Task.Networks[0].Addresses) == 0 {
 		return "it has no address"
 	}
-	return web.Probe(ctx, p.Stack.DialOwnTask, t.Task.Networks[0].Addresses[0].Addr(), site)
+	return site.Probe(ctx, p.Stack.DialOwnTask, t.Task.Networks[0].Addresses[0].Addr(), route)
 }

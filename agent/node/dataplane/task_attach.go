@@ -11,14 +11,14 @@ import (
 	"slices"
 	"sync"
 
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// TaskAttacher connects tasks' sandboxes to the data plane; it implements docker.Network.
+// TaskAttacher connects tasks' sandboxes to the data plane; it implements executor.Network.
 type TaskAttacher struct {
 	plane *Plane
 
@@ -96,7 +96,7 @@ func (a *TaskAttacher) connect(
 	att *attachment, t state.AssignedTask, h *sandbox.Handover, flows []netstack.FlowKey,
 ) error {
 	att.container, _ = state.AttachedTo(&t.Spec)
-	att.internal = len(docker.LocalNetworks(&t.Spec)) == 0
+	att.internal = len(executor.LocalNetworks(&t.Spec)) == 0
 	for i := range h.Devices {
 		d := &h.Devices[i]
 		c := linkConfig(t.Task.ID, *d, flows)

@@ -1,8 +1,9 @@
 // Package diskspace keeps room on a node's disks, says what takes it, and frees more when an admin asks.
 //
-// By itself a node gives up only what is its own: the images that agent/worker/imagecopy collects, and the caches of the built-in
-// builders. Docker's build cache also holds the user's builds, and nothing tells them apart, so it comes last, and only
-// on a node where deploys have built. Logs and snapshots keep to their own budgets, and volumes are never touched.
+// By itself a node gives up only what is its own: the images that agent/worker/imagecopy collects, and the caches of
+// the built-in builders. Docker's build cache also holds the user's builds, and nothing tells them apart, so it comes
+// last, and only on a node where deploys have built. Logs and snapshots keep to their own budgets, and volumes are
+// never touched.
 //
 // Run is the only goroutine. Requests run beside it, and take turns with it to remove images.
 //
@@ -21,7 +22,7 @@ import (
 	"github.com/docker/docker/api/types/build"
 	"github.com/docker/docker/api/types/image"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
@@ -63,7 +64,7 @@ type Config struct {
 	// LogFiles are the node's own logs.
 	LogFiles []string
 	// Disks returns the file systems of the data directory and of the engine.
-	Disks  func() []ownapi.Disk
+	Disks  func() []api.Disk
 	Images Images
 	Engine Engine
 	// Builtin is set if Engine is the built-in one.
@@ -75,7 +76,7 @@ type Config struct {
 	// ShrinkCache frees so many bytes of the built-in builder's cache if it can, and returns how many it has freed.
 	ShrinkCache func(bytes int64) int64
 	// CacheDisks returns the file system with that cache, or none if there is no cache.
-	CacheDisks func() []ownapi.Disk
+	CacheDisks func() []api.Disk
 	Logger     *slog.Logger
 }
 
@@ -95,12 +96,12 @@ func New(cfg Config) *Keeper {
 }
 
 // wanted returns how many bytes should be free on a disk.
-func wanted(d ownapi.Disk) uint64 {
+func wanted(d api.Disk) uint64 {
 	return min(max(uint64(tightShare*float64(d.Size)), leastWanted), mostWanted, d.Size/3)
 }
 
 // missing returns how many more bytes should be free on a disk.
-func missing(d ownapi.Disk) int64 { return int64(wanted(d) - min(wanted(d), d.Free)) }
+func missing(d api.Disk) int64 { return int64(wanted(d) - min(wanted(d), d.Free)) }
 
 // nearness returns by how many bytes the disks are below twice what should be free. From there on, rounds follow the
 // disks' filling, so that the images' grace periods have passed when the space is needed.

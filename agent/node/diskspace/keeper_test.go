@@ -21,7 +21,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
@@ -40,10 +40,10 @@ type machine struct {
 }
 
 func (m *machine) keeper(t *testing.T) *Keeper {
-	disks := func() []ownapi.Disk {
+	disks := func() []api.Disk {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return []ownapi.Disk{{Size: uint64(m.size), Free: uint64(m.free)}}
+		return []api.Disk{{Size: uint64(m.size), Free: uint64(m.free)}}
 	}
 	return New(Config{
 		DataDir: t.TempDir(), Disks: disks, CacheDisks: disks, Images: m, Engine: m, ShrinkCache: m.shrink,
@@ -229,13 +229,13 @@ func TestPrune(t *testing.T) {
 	for name, tt := range map[string]struct {
 		all   bool
 		doubt error
-		want  ownapi.Pruned
+		want  api.Pruned
 	}{
-		"the user's image stays": {want: ownapi.Pruned{Freed: 315 * mib, UsersImages: 1}},
-		"all":                    {all: true, want: ownapi.Pruned{Freed: 335 * mib}},
+		"the user's image stays": {want: api.Pruned{Freed: 315 * mib, UsersImages: 1}},
+		"all":                    {all: true, want: api.Pruned{Freed: 335 * mib}},
 		"in doubt, only caches go": {
 			all: true, doubt: errors.New("doubt"),
-			want: ownapi.Pruned{Freed: 300 * mib, Errors: []string{"remove images: doubt"}},
+			want: api.Pruned{Freed: 300 * mib, Errors: []string{"remove images: doubt"}},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -269,7 +269,7 @@ func TestUsage(t *testing.T) {
 	}
 	got := k.Usage(t.Context())
 	small, _ := sizeOf(filepath.Join(k.cfg.DataDir, "raft"))
-	want := ownapi.DiskUsage{
+	want := api.DiskUsage{
 		Disks: k.cfg.Disks(), Images: 35 * mib, Containers: mib, BuildCache: 200 * mib, Volumes: gib,
 		Snapshots: small, Logs: small, Raft: small, Other: 18*gib - 236*mib - 3*small, Reclaimable: 211 * mib,
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/build"
 	"github.com/docker/docker/api/types/image"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // hasUsersTag reports whether an image has a tag other than those of sandbox images. Each version of the node leaves
@@ -27,7 +27,7 @@ func (k *Keeper) hasUsersTag(i image.Summary) bool {
 
 // Prune removes the build caches, and without waiting the unneeded images that are the node's own or have no tag. With
 // all, it removes every unneeded image. It does what it can, and lists the failures in its result.
-func (k *Keeper) Prune(ctx context.Context, all bool) (out ownapi.Pruned, _ error) {
+func (k *Keeper) Prune(ctx context.Context, all bool) (out api.Pruned, _ error) {
 	if err := k.takeTurn(ctx); err != nil {
 		return out, err
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/image"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 )
 
@@ -22,8 +22,8 @@ import (
 const measureTimeout = 2 * time.Minute
 
 // Usage measures what takes the space of the node's disks. What it cannot measure counts as Other, with a warning.
-func (k *Keeper) Usage(ctx context.Context) ownapi.DiskUsage {
-	u := ownapi.DiskUsage{Disks: k.cfg.Disks()}
+func (k *Keeper) Usage(ctx context.Context) api.DiskUsage {
+	u := api.DiskUsage{Disks: k.cfg.Disks()}
 	warn := func(what string, err error) {
 		if err != nil {
 			u.Warnings = append(u.Warnings, fmt.Sprintf("%s: %v", what, err))
@@ -63,7 +63,7 @@ func (k *Keeper) Usage(ctx context.Context) ownapi.DiskUsage {
 }
 
 // addEngine adds what an engine has measured. It reports -1 for a size that it does not know.
-func addEngine(u *ownapi.DiskUsage, engine types.DiskUsage) {
+func addEngine(u *api.DiskUsage, engine types.DiskUsage) {
 	var unshared, mostShared int64
 	for _, i := range engine.Images {
 		unshared += i.Size - max(0, i.SharedSize)

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
@@ -31,12 +31,12 @@ func (f *Facts) Disk() state.Disk {
 }
 
 // Disks measures the file system with the node's data, and the one with its engine's if that is another.
-func (f *Facts) Disks() []ownapi.Disk {
+func (f *Facts) Disks() []api.Disk {
 	return DescribeDisks(f.Settings.DataDir, f.Engine.VolumesDir())
 }
 
 // DescribeDisks describes the file systems that have these directories, each once, as far as they can be read.
-func DescribeDisks(dirs ...string) (disks []ownapi.Disk) {
+func DescribeDisks(dirs ...string) (disks []api.Disk) {
 	var seen []unix.Statfs_t
 	for _, dir := range dirs {
 		var s unix.Statfs_t
@@ -46,7 +46,7 @@ func DescribeDisks(dirs ...string) (disks []ownapi.Disk) {
 		}
 		seen = append(seen, s)
 		size := uint64(s.Bsize)
-		disks = append(disks, ownapi.Disk{
+		disks = append(disks, api.Disk{
 			Path: dir, Free: s.Bavail * size, Size: (s.Blocks - s.Bfree + s.Bavail) * size,
 			FreeInodes: s.Ffree, Inodes: s.Files, ReadOnly: errors.Is(unix.Access(dir, unix.W_OK), unix.EROFS),
 		})

@@ -1,7 +1,7 @@
 // Package facts collects what a node reports about itself to the leader: its engine, machine, addresses and keys.
 //
-// A new fact is a field of dispatch.Facts (agent/manager/dispatch/messages.go). The leader copies it to the stored node in
-// agent/manager/dispatch/facts.go.
+// A new fact is a field of dispatch.Facts (agent/manager/dispatch/messages.go). The leader copies it to the stored node
+// in agent/manager/dispatch/facts.go.
 package facts
 
 import (
@@ -18,7 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/agent/node/config"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
@@ -41,7 +41,7 @@ const (
 	maxElsewhere = 512
 )
 
-// describer describes the node as its engine sees it (docker.Executor).
+// describer describes the node as its engine sees it (executor.Executor).
 type describer interface {
 	Describe(ctx context.Context) (swarm.NodeDescription, error)
 	DataVolumes(ctx context.Context) ([]state.Volume, error)
@@ -108,7 +108,7 @@ func New(c Config) *Facts {
 			Addr:        s.Advertise.Addr().String(),
 			ControlAddr: s.Advertise.String(),
 			Endpoint:    s.MeshAt,
-			MinPort:     host.MinPort(),
+			MinPort:     hostnet.MinPort(),
 			MeshKey:     c.MeshKey,
 			NextMeshKey: c.NextMeshKey,
 			Description: swarm.NodeDescription{Hostname: s.Hostname},
@@ -237,7 +237,7 @@ func (f *Facts) Run(ctx context.Context) error {
 					f.Changed()
 				}
 			case <-time.After(ctxtime.UntilAligned(glanceEvery)):
-				if f.glance(f.Settings.Name(), host.MinPort()) {
+				if f.glance(f.Settings.Name(), hostnet.MinPort()) {
 					f.Changed()
 				}
 			case <-tick.C:
@@ -318,7 +318,7 @@ func (f *Facts) look(ctx context.Context) bool {
 // lookAtHost records what does not depend on the engine. Without the host's networks, the next overlay could get one of
 // their subnets.
 func (f *Facts) lookAtHost() {
-	prefixes, err := host.Prefixes()
+	prefixes, err := hostnet.Prefixes()
 	if err != nil {
 		f.Settings.Logger.Warn("list the host's networks", "err", err)
 		return

@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
 	"github.com/meshswarm/meshswarm/agent/node/config"
-	host "github.com/meshswarm/meshswarm/agent/node/hostnet"
+	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
@@ -75,7 +75,7 @@ func TestFirstFacts(t *testing.T) {
 			if d := cmp.Diff(c.want, got.Description); d != "" {
 				t.Error(d)
 			}
-			if want, err := host.Prefixes(); err != nil || !slices.Equal(got.HostPrefixes, want) {
+			if want, err := hostnet.Prefixes(); err != nil || !slices.Equal(got.HostPrefixes, want) {
 				t.Errorf("the host's networks are %v, want %v, %v", got.HostPrefixes, want, err)
 			}
 			stop()
@@ -119,7 +119,7 @@ func TestNameAndPortsAreReadAgain(t *testing.T) {
 		}
 		f := newFacts(Config{Settings: s, Trusts: func() []string { return nil }})
 		close(f.looked)
-		if f.glance(s.Name(), host.MinPort()) {
+		if f.glance(s.Name(), hostnet.MinPort()) {
 			t.Error("a change where there is none")
 		}
 		if !f.glance(want, 81) || f.Get().Description.Hostname != want || f.Get().MinPort != 81 {

@@ -1,7 +1,7 @@
 // Package handover passes messages and open sockets between the processes of one node.
 //
-// A Conn is one end of a socket pair. The parent (agent/node/parent) has one to each of its agents, and during an upgrade
-// the old agent has one to the new one. Nothing listens: only a process that was given an end can take part.
+// A Conn is one end of a socket pair. The parent (agent/node/parent) has one to each of its agents, and during an
+// upgrade the old agent has one to the new one. Nothing listens: only a process that was given an end can take part.
 //
 // Sockets are an agent's listeners. The old agent keeps them open while it stops serving them, and the new one takes
 // them instead of opening its own. Clients wait in the kernel's queue meanwhile, and none is refused.

@@ -1,4 +1,5 @@
-// Package hostnet looks at the network of the node's machine: its addresses, its routes, and the ports that it may open.
+// Package hostnet looks at the network of the node's machine: its addresses, its routes, and the ports that it may
+// open.
 package hostnet
 
 import (

@@ -237,7 +237,7 @@ func (l *Leaver) running() (names []string, grace time.Duration) {
 	return names, grace
 }
 
-// remover removes tasks in any state (docker.Executor).
+// remover removes tasks in any state (executor.Executor).
 type remover interface {
 	Leftovers(ctx context.Context) ([]string, error)
 	Remove(ctx context.Context, taskID string) error

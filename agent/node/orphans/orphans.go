@@ -16,8 +16,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/agent/manager/dispatch"
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
@@ -34,8 +34,8 @@ var backoff = ctxtime.Backoff{First: time.Second, Max: time.Minute}
 type Config struct {
 	Hostname string
 	Engine   interface {
-		ForeignContainers(ctx context.Context) ([]docker.ForeignContainer, error)
-		RemoveForeign(ctx context.Context, o docker.ForeignContainer) error
+		ForeignContainers(ctx context.Context) ([]executor.ForeignContainer, error)
+		RemoveForeign(ctx context.Context, o executor.ForeignContainer) error
 	}
 	// Nodes are those of the swarm, by the last assignments.
 	Nodes func() map[string]state.AssignedNode
@@ -110,8 +110,8 @@ func (o *Orphans) clear(ctx context.Context) error {
 // end removes the containers of removed nodes, and returns the remaining containers. It asks the leader first, because
 // a node that is missing from the assignments may also be new.
 func (o *Orphans) end(
-	ctx context.Context, others []docker.ForeignContainer,
-) (left []docker.ForeignContainer, err error) {
+	ctx context.Context, others []executor.ForeignContainer,
+) (left []executor.ForeignContainer, err error) {
 	known := o.Nodes()
 	var ask []string
 	for _, other := range others {
@@ -137,8 +137,8 @@ func (o *Orphans) end(
 	return left, err
 }
 
-// Permit implements task.Config.Permit. It delays a task while a container of a former node of this machine runs in the
-// same slot and writes to the same files.
+// Permit implements worker.Config.Permit. It delays a task while a container of a former node of this machine runs in
+// the same slot and writes to the same files.
 func (o *Orphans) Permit(ctx context.Context, t state.AssignedTask) error {
 	mounted := writes(t)
 	if len(mounted) == 0 {
@@ -146,20 +146,20 @@ func (o *Orphans) Permit(ctx context.Context, t state.AssignedTask) error {
 	}
 	others, err := o.Engine.ForeignContainers(ctx)
 	if err != nil {
-		return task.Temporary(err)
+		return worker.Temporary(err)
 	}
-	others = slices.DeleteFunc(others, func(other docker.ForeignContainer) bool {
+	others = slices.DeleteFunc(others, func(other executor.ForeignContainer) bool {
 		sameSlot := other.Service == t.Task.ServiceName && other.Slot == t.Task.Slot
 		sameFiles := slices.ContainsFunc(other.Writes, func(w string) bool { return slices.Contains(mounted, w) })
 		return !other.Running || !sameSlot || !sameFiles
 	})
 	if others, err = o.end(ctx, others); err != nil {
-		return task.Temporary(err)
+		return worker.Temporary(err)
 	}
 	for _, other := range others {
 		if why := o.former(other.Node); why != "" {
-			return task.Temporary(reason.Errorf("waits until container %s has stopped, which uses the same files: it "+
-				"is of node %s, %s", other.Name, other.Node, why))
+			return worker.Temporary(reason.Errorf("waits until container %s has stopped, which uses the same files: "+
+				"it is of node %s, %s", other.Name, other.Node, why))
 		}
 	}
 	return nil

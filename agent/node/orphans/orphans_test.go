@@ -13,30 +13,30 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // sharedEngine is an engine with containers of several nodes.
 type sharedEngine struct {
-	has   []docker.ForeignContainer
+	has   []executor.ForeignContainer
 	ended chan string
 }
 
-func (e *sharedEngine) ForeignContainers(context.Context) ([]docker.ForeignContainer, error) {
+func (e *sharedEngine) ForeignContainers(context.Context) ([]executor.ForeignContainer, error) {
 	return slices.Clone(e.has), nil
 }
 
-func (e *sharedEngine) RemoveForeign(_ context.Context, o docker.ForeignContainer) error {
-	e.has = slices.DeleteFunc(e.has, func(c docker.ForeignContainer) bool { return c.ID == o.ID })
+func (e *sharedEngine) RemoveForeign(_ context.Context, o executor.ForeignContainer) error {
+	e.has = slices.DeleteFunc(e.has, func(c executor.ForeignContainer) bool { return c.ID == o.ID })
 	e.ended <- o.Name
 	return nil
 }
 
 // writer is a running container of db.1 on a volume.
-func writer(node string) docker.ForeignContainer {
-	return docker.ForeignContainer{
+func writer(node string) executor.ForeignContainer {
+	return executor.ForeignContainer{
 		ID: node, Name: "db.1." + node, Node: node, Running: true, Service: "db", Slot: 1, Writes: []string{"data"},
 	}
 }
@@ -50,13 +50,13 @@ func TestOneWriter(t *testing.T) {
 		"silent":    {ID: "silent", Hostname: "here", Down: true},
 		"twin":      {ID: "twin", Hostname: "here"},
 	}
-	other := func(change func(*docker.ForeignContainer)) docker.ForeignContainer {
+	other := func(change func(*executor.ForeignContainer)) executor.ForeignContainer {
 		o := writer("silent")
 		change(&o)
 		return o
 	}
 	for name, c := range map[string]struct {
-		has   docker.ForeignContainer
+		has   executor.ForeignContainer
 		age   time.Duration // of this node's process
 		waits string        // a part of the reason, empty: the task may start
 		ends  bool
@@ -67,14 +67,14 @@ func TestOneWriter(t *testing.T) {
 		"perhaps silent":           {has: writer("twin"), waits: "may be down"},
 		"neighbour of that name":   {has: writer("twin"), age: time.Hour},
 		"unknown":                  {has: writer("stranger"), waits: "does not know"},
-		"ended":                    {has: other(func(o *docker.ForeignContainer) { o.Running = false })},
-		"another place":            {has: other(func(o *docker.ForeignContainer) { o.Slot = 2 })},
-		"another service":          {has: other(func(o *docker.ForeignContainer) { o.Service = "web" })},
-		"another volume":           {has: other(func(o *docker.ForeignContainer) { o.Writes = []string{"logs"} })},
-		"removed, and without one": {has: other(func(o *docker.ForeignContainer) { o.Writes = nil })},
+		"ended":                    {has: other(func(o *executor.ForeignContainer) { o.Running = false })},
+		"another place":            {has: other(func(o *executor.ForeignContainer) { o.Slot = 2 })},
+		"another service":          {has: other(func(o *executor.ForeignContainer) { o.Service = "web" })},
+		"another volume":           {has: other(func(o *executor.ForeignContainer) { o.Writes = []string{"logs"} })},
+		"removed, and without one": {has: other(func(o *executor.ForeignContainer) { o.Writes = nil })},
 	} {
 		t.Run(name, func(t *testing.T) {
-			engine := &sharedEngine{has: []docker.ForeignContainer{c.has}, ended: make(chan string, 1)}
+			engine := &sharedEngine{has: []executor.ForeignContainer{c.has}, ended: make(chan string, 1)}
 			r := New(Config{
 				Hostname: "here", Engine: engine, Nodes: func() map[string]state.AssignedNode { return nodes },
 				Removed: removedStub, Log: slog.New(slog.DiscardHandler),
@@ -89,7 +89,7 @@ func TestOneWriter(t *testing.T) {
 			switch {
 			case c.waits == "" && err != nil:
 				t.Errorf("refused: %v", err)
-			case c.waits != "" && (!errors.Is(err, task.ErrTemporary) || !strings.Contains(err.Error(), c.waits)):
+			case c.waits != "" && (!errors.Is(err, worker.ErrTemporary) || !strings.Contains(err.Error(), c.waits)):
 				t.Errorf("got %v, want to wait, and %q", err, c.waits)
 			}
 			if ended := len(engine.ended) > 0; ended != c.ends {
@@ -106,7 +106,7 @@ func removedStub(_ context.Context, ids []string) ([]string, error) {
 // TestOrphansEnd: what a node has left ends as soon as the node is removed, and not before.
 func TestOrphansEnd(t *testing.T) {
 	engine := &sharedEngine{
-		has:   []docker.ForeignContainer{writer("removed"), writer("silent"), writer("new")},
+		has:   []executor.ForeignContainer{writer("removed"), writer("silent"), writer("new")},
 		ended: make(chan string, 3),
 	}
 	nodes := map[string]state.AssignedNode{"self": {}, "silent": {Down: true}, "removed": {Down: true}}
@@ -131,7 +131,7 @@ func TestOrphansEnd(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if d := cmp.Diff([]docker.ForeignContainer{writer("silent"), writer("new")}, engine.has); d != "" {
+	if d := cmp.Diff([]executor.ForeignContainer{writer("silent"), writer("new")}, engine.has); d != "" {
 		t.Errorf("left in the engine (-want +got):\n%s", d)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -41,14 +41,14 @@ func (s *snapshot) writeCertificates(w io.Writer) {
 // troubledSites returns one site of each host whose certificate is not ready, and the sites whose authentication
 // service is missing. It reads the present store, so that a problem ends at once. Hosts that use a wildcard's
 // certificate count as that wildcard.
-func (c *Collector) troubledSites() (troubled []ownapi.Site) {
+func (c *Collector) troubledSites() (troubled []api.Site) {
 	seen := map[string]bool{}
 	for _, s := range control.ListSites(c.cfg.Store.View(), time.Now()) {
 		s.Host = cmp.Or(s.Wildcard, s.Host)
-		if s.State != ownapi.SiteReady && !seen[s.Host] {
+		if s.State != api.SiteReady && !seen[s.Host] {
 			troubled, seen[s.Host] = append(troubled, s), true
 		} else if s.AuthProblem != "" {
-			s.State = ownapi.SiteReady // another site of the host has the certificate's problem
+			s.State = api.SiteReady // another site of the host has the certificate's problem
 			troubled = append(troubled, s)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -167,7 +167,7 @@ func (c *Collector) record(last, s *snapshot) {
 		return
 	}
 	limit := rowLimit(len(s.nodes) + len(s.services))
-	add := func(id string, u ownapi.Usage) {
+	add := func(id string, u api.Usage) {
 		c.histories[id] = c.histories[id].add(newRow(s.time, u, since(s.restarts[id], last.restarts[id])), limit)
 	}
 	for id, service := range s.services {
@@ -182,7 +182,7 @@ func (c *Collector) record(last, s *snapshot) {
 }
 
 // Stats implements api.StatsSource.
-func (c *Collector) Stats() ownapi.Stats {
+func (c *Collector) Stats() api.Stats {
 	stats, l := c.snapshot().stats(), c.listener.Load()
 	stats.MetricsAddr, stats.MetricsError = l.addr, l.problem
 	stats.TroubledSites = c.troubledSites()
@@ -196,22 +196,22 @@ func (c *Collector) Stats() ownapi.Stats {
 }
 
 // Service implements api.StatsSource.
-func (c *Collector) Service(id string) ownapi.ServiceHistory {
+func (c *Collector) Service(id string) api.ServiceHistory {
 	s := c.now.Load()
 	now := s.services[id]
 	now.ID = id
 	tasks := s.tasks(func(t *task) bool { return t.ServiceID == id })
-	return ownapi.ServiceHistory{Now: now, Tasks: taskStats(tasks), History: c.history(id)}
+	return api.ServiceHistory{Now: now, Tasks: taskStats(tasks), History: c.history(id)}
 }
 
 // Node implements api.StatsSource.
-func (c *Collector) Node(id string) ownapi.NodeHistory {
+func (c *Collector) Node(id string) api.NodeHistory {
 	s := c.snapshot()
 	tasks := s.tasks(func(t *task) bool { return t.NodeID == id })
-	return ownapi.NodeHistory{Now: s.node(id), Tasks: taskStats(tasks), History: c.history(id)}
+	return api.NodeHistory{Now: s.node(id), Tasks: taskStats(tasks), History: c.history(id)}
 }
 
-func (c *Collector) history(id string) ownapi.History {
+func (c *Collector) history(id string) api.History {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.histories[id].columns()

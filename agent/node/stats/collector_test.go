@@ -21,7 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"go.uber.org/goleak"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
@@ -142,27 +142,27 @@ func TestRates(t *testing.T) {
 		s.work(100 + n)
 		s.step()
 	}
-	web := ownapi.Usage{CPU: 0.5, Memory: 100, DiskRead: 1, DiskWrite: 2, BytesOut: 3}
-	db := ownapi.Usage{Memory: 200, BytesIn: 7, TCPStats: ownapi.TCPStats{Retransmissions: 2}}
+	web := api.Usage{CPU: 0.5, Memory: 100, DiskRead: 1, DiskWrite: 2, BytesOut: 3}
+	db := api.Usage{Memory: 200, BytesIn: 7, TCPStats: api.TCPStats{Retransmissions: 2}}
 	served := db
 	served.Connections, served.Refusals, served.RTT = 4, 1, 0.003
-	want := ownapi.Stats{
+	want := api.Stats{
 		Time: s.clock, Interval: 5, StoresWritable: true,
-		Nodes: []ownapi.NodeStats{
+		Nodes: []api.NodeStats{
 			{
 				ID: "a", Reporting: true, CPU: 1.5, Cores: 2, Memory: 700, MemoryTotal: 1000, Tasks: web,
 				Ways: map[string]string{"b": "relayed"},
 			},
 			{ID: "b", Reporting: true, EngineError: "it is away", Tasks: db, Ways: map[string]string{"a": "direct"}},
 		},
-		Services: []ownapi.ServiceStats{{ID: "db", Usage: served}, {ID: "web", Usage: web}},
-		Traffic: []ownapi.Traffic{{To: "web", Sent: 5}, {
+		Services: []api.ServiceStats{{ID: "db", Usage: served}, {ID: "web", Usage: web}},
+		Traffic: []api.Traffic{{To: "web", Sent: 5}, {
 			From: "web", To: "db", Sent: 100, Received: 900,
-			TCPStats: ownapi.TCPStats{Connections: 4, Refusals: 1, Retransmissions: 3, RTT: 0.003},
+			TCPStats: api.TCPStats{Connections: 4, Refusals: 1, Retransmissions: 3, RTT: 0.003},
 		}},
 	}
 	equal(t, "stats", s.Stats(), want)
-	equal(t, "tasks", s.Service("web").Tasks, []ownapi.TaskStats{{ID: "web1", NodeID: "a", Slot: 1, Usage: web}})
+	equal(t, "tasks", s.Service("web").Tasks, []api.TaskStats{{ID: "web1", NodeID: "a", Slot: 1, Usage: web}})
 
 	s.step() // the nodes have not measured again
 	want.Time = s.clock
@@ -173,7 +173,7 @@ func TestRates(t *testing.T) {
 
 	s.work(1) // their agents have started again
 	s.step()
-	equal(t, "after a restart", s.Stats().Traffic[1].TCPStats, ownapi.TCPStats{RTT: 0.003})
+	equal(t, "after a restart", s.Stats().Traffic[1].TCPStats, api.TCPStats{RTT: 0.003})
 	s.work(2)
 	s.step()
 	equal(t, "total after a restart", s.now.Load().pairs[pair{"web", "db"}].total.Connections, uint64(80))
@@ -187,7 +187,7 @@ func TestWhatEndsGoes(t *testing.T) {
 		s.work(n + 1)
 		s.step()
 	}
-	equal(t, "an old node", s.Node("old").Now, ownapi.NodeStats{ID: "old", Ways: map[string]string{}})
+	equal(t, "an old node", s.Node("old").Now, api.NodeStats{ID: "old", Ways: map[string]string{}})
 	delete(s.reports, "a")
 	s.step()
 	if !s.Node("a").Now.Reporting {
@@ -268,7 +268,7 @@ func TestLyingNode(t *testing.T) {
 		s.step()
 	}
 	got := s.Stats()
-	if got.Services[1].Usage != (ownapi.Usage{}) || len(s.Node("evil").Tasks) != 0 || len(got.Nodes[2].Ways) != 2 {
+	if got.Services[1].Usage != (api.Usage{}) || len(s.Node("evil").Tasks) != 0 || len(got.Nodes[2].Ways) != 2 {
 		t.Errorf("it was believed: %+v", got)
 	}
 	if len(got.Traffic) != 1 || got.Traffic[0].From != "" { // each node serves published ports

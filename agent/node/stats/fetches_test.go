@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
@@ -16,7 +16,7 @@ func TestLateReports(t *testing.T) {
 		const lasts = 5 * time.Minute
 		s, began := newTestSwarm(t), time.Now()
 		s.cfg.Report = func(ctx context.Context, _ string) (*Report, error) {
-			r := &Report{Clock: uint64(time.Since(began)), Pace: ownapi.Pace{Starved: time.Since(began) < lasts}}
+			r := &Report{Clock: uint64(time.Since(began)), Pace: api.Pace{Starved: time.Since(began) < lasts}}
 			if r.Pace.Starved {
 				return r, ctxtime.Sleep(ctx, 50*time.Second)
 			}

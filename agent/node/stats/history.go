@@ -3,7 +3,7 @@ package stats
 import (
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 const (
@@ -38,7 +38,7 @@ type row struct {
 	values [columns]float32
 }
 
-func newRow(at time.Time, u ownapi.Usage, restarts uint64) row {
+func newRow(at time.Time, u api.Usage, restarts uint64) row {
 	return row{time: uint32(at.Unix()), rounds: 1, values: [columns]float32{
 		float32(u.CPU), float32(u.Memory), float32(u.DiskRead), float32(u.DiskWrite), float32(u.BytesIn),
 		float32(u.BytesOut), float32(u.Connections), float32(u.Refusals), float32(u.Retransmissions), float32(u.RTT),
@@ -92,7 +92,7 @@ func (h history) thin(limit int) history {
 	return append(out, h[old:]...)
 }
 
-func (h history) columns() ownapi.History {
+func (h history) columns() api.History {
 	column := func(i int) []float32 {
 		out := make([]float32, len(h))
 		for j := range h {
@@ -104,7 +104,7 @@ func (h history) columns() ownapi.History {
 	for j := range h {
 		times[j] = int64(h[j].time)
 	}
-	return ownapi.History{
+	return api.History{
 		Times: times, CPU: column(colCPU), Memory: column(colMemory), DiskRead: column(colDiskRead),
 		DiskWrite: column(colDiskWrite), BytesIn: column(colBytesIn), BytesOut: column(colBytesOut),
 		Connections: column(colConnections), Refusals: column(colRefusals),

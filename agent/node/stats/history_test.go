@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // A history reaches back for hours within its limit. It keeps averages, restarts, and the newest rows as they were.
@@ -24,7 +24,7 @@ func TestHistoryIsBounded(t *testing.T) {
 			if i < rounds/4 {
 				allowed = maxRows // the swarm has grown since
 			}
-			h = h.add(newRow(now, ownapi.Usage{CPU: float64(i % 2), Memory: 5}, restarts), allowed)
+			h = h.add(newRow(now, api.Usage{CPU: float64(i % 2), Memory: 5}, restarts), allowed)
 			if cap(h) > allowed {
 				t.Fatalf("limit %d: room for %d rows", allowed, cap(h))
 			}
@@ -41,7 +41,7 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Errorf("limit %d: an old row has CPU %v, memory %v; %v restarts", limit, c.CPU[1], c.Memory[1], restarts)
 		}
 		equal(t, "the newest rows", c.CPU[n-4:], []float32{0, 1, 0, 1})
-		h = h.add(newRow(now.Add(-time.Hour), ownapi.Usage{}, 0), limit)
+		h = h.add(newRow(now.Add(-time.Hour), api.Usage{}, 0), limit)
 		if !slices.IsSorted(h.columns().Times) {
 			t.Errorf("limit %d: out of order after the clock was set back", limit)
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/listen"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
-	storewait "github.com/meshswarm/meshswarm/state"
 )
 
 // listenRetry is the pause after the address of the metrics could not be opened.
@@ -67,7 +66,7 @@ func (c *Collector) serveMetrics(ctx context.Context) {
 
 // awaitOtherAddr returns when the metrics should not be served at addr, or when ctx ends.
 func (c *Collector) awaitOtherAddr(ctx context.Context, addr netip.AddrPort) {
-	_ = storewait.WaitUntil(ctx, c.cfg.Store, func(v state.View) bool { return c.metricsAddr(v) != addr })
+	_ = state.WaitUntil(ctx, c.cfg.Store, func(v state.View) bool { return c.metricsAddr(v) != addr })
 }
 
 // metricsAddr returns where the metrics should be served; the zero value means nowhere.

@@ -3,7 +3,7 @@ package stats
 import (
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -28,8 +28,8 @@ func (r *rates) add(o rates) {
 }
 
 // tcp returns the figures of connections. Without a new handshake the round trip stays as it was.
-func (r rates) tcp(lastRTT float64) ownapi.TCPStats {
-	s := ownapi.TCPStats{
+func (r rates) tcp(lastRTT float64) api.TCPStats {
+	s := api.TCPStats{
 		Connections: r.connections, Refusals: r.refusals, Retransmissions: r.retransmissions, RTT: lastRTT,
 	}
 	if r.handshakes > 0 {
@@ -82,7 +82,7 @@ type task struct {
 	Resources
 	Counts
 	rates rates
-	usage ownapi.Usage
+	usage api.Usage
 }
 
 // share is a node's part of a pair's traffic.
@@ -152,12 +152,12 @@ func (n *node) validFor() time.Duration {
 func (n *node) mayRest(now time.Time) bool { return n != nil && n.idle && now.Sub(n.at) < idleInterval }
 
 func newTask(stored *state.Task, r TaskReport, last *task, perSecond float64) *task {
-	t := &task{Task: stored, Resources: r.Resources, Counts: r.Counts, usage: ownapi.Usage{Memory: r.Memory}}
+	t := &task{Task: stored, Resources: r.Resources, Counts: r.Counts, usage: api.Usage{Memory: r.Memory}}
 	if last == nil {
 		return t
 	}
 	t.rates = r.since(last.Counts).times(perSecond)
-	t.usage = ownapi.Usage{
+	t.usage = api.Usage{
 		CPU:       float64(since(r.CPU, last.CPU)) * perSecond / 1e9,
 		Memory:    r.Memory,
 		DiskRead:  float64(since(r.Read, last.Read)) * perSecond,
@@ -196,7 +196,7 @@ func knownNodes(v state.View, ids []string) (known []string) {
 }
 
 // addUsage adds all but the figures of connections.
-func addUsage(sum *ownapi.Usage, u ownapi.Usage) {
+func addUsage(sum *api.Usage, u api.Usage) {
 	sum.CPU += u.CPU
 	sum.Memory += u.Memory
 	sum.DiskRead += u.DiskRead

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"unicode"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // ReportPath is where a node serves its Report to managers.
@@ -47,27 +47,27 @@ type Report struct {
 	MemoryTotal uint64 `json:"MemoryTotal"`
 	DiskFree    uint64 `json:"DiskFree"`
 	EngineError string `json:"EngineError,omitempty"`
-	// LogsNotKept is as in ownapi.NodeStats.
+	// LogsNotKept is as in api.NodeStats.
 	LogsNotKept string `json:"LogsNotKept,omitempty"`
-	// NoBoot is as in ownapi.NodeStats.
+	// NoBoot is as in api.NodeStats.
 	NoBoot bool `json:"NoBoot,omitempty"`
-	// ShutdownRisk is as in ownapi.NodeStats.
-	ShutdownRisk  string               `json:"ShutdownRisk,omitempty"`
-	Disks         []ownapi.Disk        `json:"Disks,omitempty"`
-	TrafficBudget ownapi.TrafficBudget `json:"TrafficBudget,omitzero"`
+	// ShutdownRisk is as in api.NodeStats.
+	ShutdownRisk  string            `json:"ShutdownRisk,omitempty"`
+	Disks         []api.Disk        `json:"Disks,omitempty"`
+	TrafficBudget api.TrafficBudget `json:"TrafficBudget,omitzero"`
 	// Shortages has the most frequent first.
-	Shortages []ownapi.Shortage `json:"Shortages,omitempty"`
-	Pace      ownapi.Pace       `json:"Pace,omitzero"`
+	Shortages []api.Shortage `json:"Shortages,omitempty"`
+	Pace      api.Pace       `json:"Pace,omitzero"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.
-	Relayed   []string            `json:"Relayed,omitempty"`
-	Unreached []string            `json:"Unreached,omitempty"`
-	Tasks     []TaskReport        `json:"Tasks,omitempty"`
-	Pairs     []PairReport        `json:"Pairs,omitempty"`
-	Sites     []ownapi.SiteCounts `json:"Sites,omitempty"`
-	// RefusedBalancer is as in ownapi.NodeStats.
+	Relayed   []string         `json:"Relayed,omitempty"`
+	Unreached []string         `json:"Unreached,omitempty"`
+	Tasks     []TaskReport     `json:"Tasks,omitempty"`
+	Pairs     []PairReport     `json:"Pairs,omitempty"`
+	Sites     []api.SiteCounts `json:"Sites,omitempty"`
+	// RefusedBalancer is as in api.NodeStats.
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
-	// MachinePorts is as in ownapi.NodeStats.
-	MachinePorts []ownapi.MachinePort `json:"MachinePorts,omitempty"`
+	// MachinePorts is as in api.NodeStats.
+	MachinePorts []api.MachinePort `json:"MachinePorts,omitempty"`
 }
 
 // Counts are the totals of the data plane, with the meanings of netstack.Counts.
@@ -157,7 +157,7 @@ func (r *Report) clip() {
 		r.Shortages[i].Service, r.Shortages[i].Cause = line(s.Service), line(s.Cause)
 		r.Shortages[i].Destination = line(s.Destination)
 	}
-	r.MachinePorts = slices.DeleteFunc(first(r.MachinePorts, maxMachinePorts), func(p ownapi.MachinePort) bool {
+	r.MachinePorts = slices.DeleteFunc(first(r.MachinePorts, maxMachinePorts), func(p api.MachinePort) bool {
 		return !p.IsValid() || p.Service != line(p.Service)
 	})
 	r.EngineError = line(r.EngineError)

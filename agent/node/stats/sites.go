@@ -9,18 +9,18 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // siteShare is a node's part of a site's requests: all since its agent began, and those that its last report adds.
-type siteShare struct{ total, grown ownapi.SiteCounts }
+type siteShare struct{ total, grown api.SiteCounts }
 
 // site is the requests of a site, over all nodes.
 type site struct {
 	state.Site
 	service string
-	total   ownapi.SiteCounts // since the Collector has known the site
+	total   api.SiteCounts // since the Collector has known the site
 	// requests, errors, abandoned and latency (in seconds) are per second.
 	requests, errors, abandoned, latency float64
 	hung                                 string // the ID of a task
@@ -29,7 +29,7 @@ type site struct {
 	severalClients bool
 	failsProbe     bool
 
-	gatewayErrors, withoutTask ownapi.RecentFailures
+	gatewayErrors, withoutTask api.RecentFailures
 	stopped                    bool // its stack is stopped
 
 	limited     float64 // per second
@@ -37,7 +37,7 @@ type site struct {
 }
 
 // addFailures adds one node's failures to the sum over the other nodes. age is the age of that node's report.
-func addFailures(sum *ownapi.RecentFailures, reported ownapi.RecentFailures, age time.Duration) {
+func addFailures(sum *api.RecentFailures, reported api.RecentFailures, age time.Duration) {
 	if reported.Count == 0 {
 		return
 	}
@@ -49,8 +49,8 @@ func addFailures(sum *ownapi.RecentFailures, reported ownapi.RecentFailures, age
 	sum.OneClient = reported.OneClient && (isFirst || sum.OneClient)
 }
 
-func combine(a, b ownapi.SiteCounts, op func(a, b uint64) uint64) ownapi.SiteCounts {
-	out := ownapi.SiteCounts{
+func combine(a, b api.SiteCounts, op func(a, b uint64) uint64) api.SiteCounts {
+	out := api.SiteCounts{
 		Latency: op(a.Latency, b.Latency), Errors: op(a.Errors, b.Errors), Abandoned: op(a.Abandoned, b.Abandoned),
 		Limited: op(a.Limited, b.Limited),
 	}
@@ -61,7 +61,7 @@ func combine(a, b ownapi.SiteCounts, op func(a, b uint64) uint64) ownapi.SiteCou
 }
 
 // addSites records the site counts of a node's report, and their growth since its last report.
-func (n *node) addSites(reported []ownapi.SiteCounts, last *node) {
+func (n *node) addSites(reported []api.SiteCounts, last *node) {
 	n.sites = make(map[string]siteShare, len(reported))
 	for _, c := range reported {
 		share := siteShare{total: c}
@@ -114,7 +114,7 @@ func (s *snapshot) addSites(last *snapshot) {
 }
 
 // siteStats returns the sites by their routes, and the ports for them that nodes cannot open.
-func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.ClosedPort) {
+func (s *snapshot) siteStats() (sites []api.SiteStats, closed []api.ClosedPort) {
 	if len(s.sites) == 0 {
 		return nil, nil
 	}
@@ -122,14 +122,14 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 	var all []state.Site
 	for _, route := range slices.Sorted(maps.Keys(s.sites)) {
 		t := s.sites[route]
-		one := ownapi.SiteStats{
+		one := api.SiteStats{
 			Route: route, ServiceID: t.service, URL: settings.URL(t.Site), Requests: t.requests, Errors: t.errors,
 			Abandoned: t.abandoned, HungTask: t.hung, Cause: t.cause, OneClient: t.errors > 0 && !t.severalClients,
 			GatewayErrors: t.gatewayErrors, WithoutTask: t.withoutTask, NeedsTask: t.Port != 0 && !t.stopped,
 			Limited: t.limited, LimitsProxy: t.limitsProxy, FailsProbe: t.failsProbe,
 		}
 		if t.hung != "" {
-			one.Cause = ownapi.CauseTimeout
+			one.Cause = api.CauseTimeout
 		}
 		if t.requests > 0 {
 			one.Latency = t.latency / t.requests
@@ -141,7 +141,7 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 		for _, port := range ports {
 			if why := n.PortErrors[fmt.Sprintf("%d/tcp", port)]; why != "" && n.Answers() {
 				why = strings.TrimPrefix(why, fmt.Sprintf("port %d: ", port))
-				closed = append(closed, ownapi.ClosedPort{
+				closed = append(closed, api.ClosedPort{
 					NodeID: n.ID, Port: port, Error: why, Privileged: port < n.MinPort,
 				})
 			}
@@ -150,21 +150,21 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 	return sites, closed
 }
 
-var siteMetrics = []metric[ownapi.SiteCounts]{
-	{"requests_total", "Requests to the site.", func(c ownapi.SiteCounts) float64 { return float64(c.Requests()) }},
+var siteMetrics = []metric[api.SiteCounts]{
+	{"requests_total", "Requests to the site.", func(c api.SiteCounts) float64 { return float64(c.Requests()) }},
 	{"errors_total", "Responses with a status of 500 or more.",
-		func(c ownapi.SiteCounts) float64 { return float64(c.Errors) }},
+		func(c api.SiteCounts) float64 { return float64(c.Errors) }},
 	{"abandoned_total", "Requests whose clients have left before the response began.",
-		func(c ownapi.SiteCounts) float64 { return float64(c.Abandoned) }},
+		func(c api.SiteCounts) float64 { return float64(c.Abandoned) }},
 	{"limited_total", "Requests that a rate limit has refused. The site's other metrics leave them out.",
-		func(c ownapi.SiteCounts) float64 { return float64(c.Limited) }},
+		func(c api.SiteCounts) float64 { return float64(c.Limited) }},
 }
 
 func (s *snapshot) writeSites(w io.Writer) {
-	var all []series[ownapi.SiteCounts]
+	var all []series[api.SiteCounts]
 	for _, route := range slices.Sorted(maps.Keys(s.sites)) {
 		name, stack := s.names(s.sites[route].service)
-		all = append(all, series[ownapi.SiteCounts]{
+		all = append(all, series[api.SiteCounts]{
 			labels("site", route, "service", name, "stack", stack), s.sites[route].total,
 		})
 	}
@@ -176,8 +176,8 @@ func (s *snapshot) writeSites(w io.Writer) {
 		for i, n := range one.of.Buckets {
 			bound := "+Inf"
 			sum += n
-			if i < len(ownapi.LatencyBounds) {
-				bound = fmt.Sprint(ownapi.LatencyBounds[i].Seconds())
+			if i < len(api.LatencyBounds) {
+				bound = fmt.Sprint(api.LatencyBounds[i].Seconds())
 			}
 			fmt.Fprintf(w, "%s_bucket%s,le=%q} %d\n", name, strings.TrimSuffix(one.labels, "}"), bound, sum)
 		}

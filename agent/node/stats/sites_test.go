@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -18,21 +18,21 @@ func TestSiteStats(t *testing.T) {
 	for n := range uint64(3) {
 		s.work(n)
 		for _, r := range s.reports {
-			counts := ownapi.SiteCounts{Route: "a.test", Latency: n * second, Errors: n * 5}
+			counts := api.SiteCounts{Route: "a.test", Latency: n * second, Errors: n * 5}
 			counts.Limited, counts.LimitsProxy = n*15, r == s.reports["a"]
 			counts.Buckets[0], counts.Buckets[2] = n*40, n*10
-			r.Sites = []ownapi.SiteCounts{counts, {Route: "invented.test", Errors: n}}
+			r.Sites = []api.SiteCounts{counts, {Route: "invented.test", Errors: n}}
 		}
 		s.step()
 	}
-	equal(t, "sites", s.Stats().Sites, []ownapi.SiteStats{
+	equal(t, "sites", s.Stats().Sites, []api.SiteStats{
 		{
 			Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10, Errors: 1, Latency: 0.02,
 			NeedsTask: true, Limited: 3, LimitsProxy: true,
 		},
 	})
 	equal(t, "ports", s.Stats().ClosedWebPorts,
-		[]ownapi.ClosedPort{{NodeID: "b", Port: 80, Error: "denied", Privileged: true}})
+		[]api.ClosedPort{{NodeID: "b", Port: 80, Error: "denied", Privileged: true}})
 	const labels = `{site="a.test",service="shop_web",stack="shop"`
 	for _, line := range []string{
 		"requests_total" + labels + "} 200", "errors_total" + labels + "} 20", "limited_total" + labels + "} 60",
@@ -48,16 +48,16 @@ func TestSiteStats(t *testing.T) {
 func TestEvidenceAgainstSites(t *testing.T) {
 	const task = "web1"
 	for name, c := range map[string]struct {
-		a, b ownapi.SiteCounts // the reports of two nodes
-		want ownapi.SiteStats
+		a, b api.SiteCounts // the reports of two nodes
+		want api.SiteStats
 	}{
 		"timeouts": {
-			a:    ownapi.SiteCounts{TimingOut: task},
-			want: ownapi.SiteStats{HungTask: task, Cause: ownapi.CauseTimeout},
+			a:    api.SiteCounts{TimingOut: task},
+			want: api.SiteStats{HungTask: task, Cause: api.CauseTimeout},
 		},
-		"one client": {a: ownapi.SiteCounts{Errors: 1, OneClient: true}, want: ownapi.SiteStats{OneClient: true}},
+		"one client": {a: api.SiteCounts{Errors: 1, OneClient: true}, want: api.SiteStats{OneClient: true}},
 		"several clients at another node": {
-			a: ownapi.SiteCounts{Errors: 1, OneClient: true}, b: ownapi.SiteCounts{Errors: 1},
+			a: api.SiteCounts{Errors: 1, OneClient: true}, b: api.SiteCounts{Errors: 1},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -67,14 +67,14 @@ func TestEvidenceAgainstSites(t *testing.T) {
 			})
 			for n := range uint64(3) {
 				s.work(n)
-				for node, counts := range map[string]ownapi.SiteCounts{"a": c.a, "b": c.b} {
+				for node, counts := range map[string]api.SiteCounts{"a": c.a, "b": c.b} {
 					counts.Route, counts.Errors = "a.test", n*counts.Errors
-					s.reports[node].Sites = []ownapi.SiteCounts{counts}
+					s.reports[node].Sites = []api.SiteCounts{counts}
 				}
 				s.step()
 			}
 			all := s.Stats().Sites[0]
-			got := ownapi.SiteStats{HungTask: all.HungTask, Cause: all.Cause, OneClient: all.OneClient}
+			got := api.SiteStats{HungTask: all.HungTask, Cause: all.Cause, OneClient: all.OneClient}
 			equal(t, "site", got, c.want)
 		})
 	}
@@ -89,13 +89,13 @@ func TestFixedStatusIsNoFailure(t *testing.T) {
 	for n := range uint64(3) {
 		s.work(n)
 		for _, r := range s.reports {
-			r.Sites = []ownapi.SiteCounts{{Route: "a.test", Errors: n * 50}}
+			r.Sites = []api.SiteCounts{{Route: "a.test", Errors: n * 50}}
 			r.Sites[0].Buckets[0] = n * 50
 		}
 		s.step()
 	}
 	equal(t, "sites", s.Stats().Sites,
-		[]ownapi.SiteStats{{Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10}})
+		[]api.SiteStats{{Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10}})
 }
 
 func TestRecentFailuresOfAllNodes(t *testing.T) {
@@ -104,15 +104,15 @@ func TestRecentFailuresOfAllNodes(t *testing.T) {
 		web.Spec.Labels[state.LabelWeb], web.Stopped = "a.test:80", time.Now()
 	})
 	s.work(0)
-	for node, failures := range map[string]ownapi.RecentFailures{
-		"a": {Count: 2, Age: 90, Cause: ownapi.CauseTimeout},
-		"b": {Count: 3, Age: 20, Cause: ownapi.CauseRefused, OneClient: true},
+	for node, failures := range map[string]api.RecentFailures{
+		"a": {Count: 2, Age: 90, Cause: api.CauseTimeout},
+		"b": {Count: 3, Age: 20, Cause: api.CauseRefused, OneClient: true},
 	} {
-		s.reports[node].Sites = []ownapi.SiteCounts{{Route: "a.test", GatewayErrors: failures}}
+		s.reports[node].Sites = []api.SiteCounts{{Route: "a.test", GatewayErrors: failures}}
 	}
 	s.step()
-	equal(t, "the site of a stopped stack", s.Stats().Sites, []ownapi.SiteStats{{
+	equal(t, "the site of a stopped stack", s.Stats().Sites, []api.SiteStats{{
 		Route: "a.test", ServiceID: "web", URL: "https://a.test",
-		GatewayErrors: ownapi.RecentFailures{Count: 5, Age: 20, Cause: ownapi.CauseRefused},
+		GatewayErrors: api.RecentFailures{Count: 5, Age: 20, Cause: api.CauseRefused},
 	}})
 }

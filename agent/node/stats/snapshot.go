@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -30,8 +30,8 @@ type snapshot struct {
 	leader   bool // the manager knows one
 	// reports has the nodes that report.
 	reports  map[string]*node
-	nodes    map[string]ownapi.NodeStats // without Ways
-	services map[string]ownapi.ServiceStats
+	nodes    map[string]api.NodeStats // without Ways
+	services map[string]api.ServiceStats
 	restarts map[string]uint64 // by service or node ID, since the Collector began
 	pairs    map[pair]*traffic
 	sites    map[string]*site // by route
@@ -51,14 +51,14 @@ type traffic struct {
 func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, ended restartCounts) *snapshot {
 	n := &snapshot{
 		time: now, view: v, reports: reports, restarts: ended.total,
-		nodes: map[string]ownapi.NodeStats{}, services: map[string]ownapi.ServiceStats{},
+		nodes: map[string]api.NodeStats{}, services: map[string]api.ServiceStats{},
 	}
 	n.metrics = sync.OnceValue(n.renderMetrics)
 	n.addPairs(s)
 	n.addSites(s)
-	usage, clients := map[string]ownapi.Usage{}, map[string]rates{}
+	usage, clients := map[string]api.Usage{}, map[string]rates{}
 	for _, stored := range v.Nodes() {
-		stats := ownapi.NodeStats{ID: stored.ID}
+		stats := api.NodeStats{ID: stored.ID}
 		if r := reports[stored.ID]; r != nil {
 			stats = r.stats(stored.ID, s.nodes[stored.ID].Tasks.RTT)
 			for _, t := range r.tasks {
@@ -79,7 +79,7 @@ func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, e
 		if id := stored.ID; !stored.PendingDelete {
 			u, tcp := usage[id], clients[id].tcp(s.services[id].RTT)
 			u.Connections, u.Refusals, u.RTT = tcp.Connections, tcp.Refusals, tcp.RTT
-			n.services[id] = ownapi.ServiceStats{ID: id, Usage: u, Restarts: ended.lastHour[id]}
+			n.services[id] = api.ServiceStats{ID: id, Usage: u, Restarts: ended.lastHour[id]}
 		}
 	}
 	return n
@@ -126,17 +126,17 @@ func (s *snapshot) addPairs(last *snapshot) {
 // clockTolerance is by how many seconds a node's clock may differ from the manager's. A round takes less.
 const clockTolerance = 120
 
-func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
+func (n *node) stats(id string, lastRTT float64) api.NodeStats {
 	r := &n.report
-	stats := ownapi.NodeStats{
+	stats := api.NodeStats{
 		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
 		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError, NoBoot: r.NoBoot,
 		TrafficBudget: r.TrafficBudget, Shortages: r.Shortages, Pace: r.Pace, MachinePorts: r.MachinePorts,
 	}
-	if r.LogsNotKept == ownapi.LogsDiskFull || r.LogsNotKept == ownapi.LogsWriteFailed {
+	if r.LogsNotKept == api.LogsDiskFull || r.LogsNotKept == api.LogsWriteFailed {
 		stats.LogsNotKept = r.LogsNotKept
 	}
-	if r.ShutdownRisk == ownapi.ShutdownUnordered || r.ShutdownRisk == ownapi.ShutdownHasty {
+	if r.ShutdownRisk == api.ShutdownUnordered || r.ShutdownRisk == api.ShutdownHasty {
 		stats.ShutdownRisk = r.ShutdownRisk
 	}
 	if addr, err := netip.ParseAddr(r.RefusedBalancer); err == nil {
@@ -156,7 +156,7 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 
 // node returns a node's statistics, with its paths: whether it reaches each other node directly, by relay or not at
 // all.
-func (s *snapshot) node(id string) ownapi.NodeStats {
+func (s *snapshot) node(id string) api.NodeStats {
 	stats := s.nodes[id]
 	stats.ID, stats.Ways = id, map[string]string{}
 	n := s.reports[id]
@@ -165,23 +165,23 @@ func (s *snapshot) node(id string) ownapi.NodeStats {
 	}
 	if len(s.nodes) <= allPaths {
 		for other := range s.nodes {
-			stats.Ways[other] = ownapi.DirectPath
+			stats.Ways[other] = api.DirectPath
 		}
 	}
 	for _, other := range n.report.Relayed {
-		stats.Ways[other] = ownapi.RelayedPath
+		stats.Ways[other] = api.RelayedPath
 	}
 	for _, other := range n.report.Unreached {
-		stats.Ways[other] = ownapi.NoPath
+		stats.Ways[other] = api.NoPath
 	}
 	delete(stats.Ways, id)
 	return stats
 }
 
-func (s *snapshot) stats() ownapi.Stats {
-	out := ownapi.Stats{
+func (s *snapshot) stats() api.Stats {
+	out := api.Stats{
 		Time: s.time, Interval: s.interval.Seconds(),
-		Nodes: []ownapi.NodeStats{}, Services: []ownapi.ServiceStats{}, Traffic: []ownapi.Traffic{},
+		Nodes: []api.NodeStats{}, Services: []api.ServiceStats{}, Traffic: []api.Traffic{},
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
 		out.Nodes = append(out.Nodes, s.node(id))
@@ -192,7 +192,7 @@ func (s *snapshot) stats() ownapi.Stats {
 	out.Sites, out.ClosedWebPorts = s.siteStats()
 	for _, key := range s.sortedPairs() {
 		if t := s.pairs[key]; s.time.Sub(t.active) <= quietAfter {
-			out.Traffic = append(out.Traffic, ownapi.Traffic{
+			out.Traffic = append(out.Traffic, api.Traffic{
 				From: key.from, To: key.to, Sent: t.rates.sent, Received: t.rates.received,
 				TCPStats: t.rates.tcp(t.rtt),
 			})
@@ -222,10 +222,10 @@ func (s *snapshot) tasks(keep func(*task) bool) (list []*task) {
 	return list
 }
 
-func taskStats(tasks []*task) []ownapi.TaskStats {
-	out := make([]ownapi.TaskStats, 0, len(tasks))
+func taskStats(tasks []*task) []api.TaskStats {
+	out := make([]api.TaskStats, 0, len(tasks))
 	for _, t := range tasks {
-		out = append(out, ownapi.TaskStats{ID: t.ID, NodeID: t.NodeID, Slot: t.Slot, Usage: t.usage})
+		out = append(out, api.TaskStats{ID: t.ID, NodeID: t.NodeID, Slot: t.Slot, Usage: t.usage})
 	}
 	return out
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/site/acmetest"
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -15,7 +15,7 @@ const preview = "pr1." + shop
 // TestWildcardCoversHosts follows hosts from their deploy together with a wildcard, to after its site and credential.
 func TestWildcardCoversHosts(t *testing.T) {
 	t.Parallel()
-	s := newSwarmWithZones(t, dnstest.NewCloudflare(t, "example.org").Server)
+	s := newSwarmWithZones(t, zonetest.NewCloudflare(t, "example.org").Server)
 	const deeper, later = "a." + preview, "pr2." + shop
 	servesWildcard := func(host string) {
 		t.Helper()

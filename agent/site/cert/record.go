@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -70,7 +70,7 @@ func CheckWildcard(v state.View, s *state.Service, site state.Site) error {
 // hasPublicAddr reports whether the host is known to have an address that a public CA could reach.
 func (a *attempt) hasPublicAddr(ctx context.Context) bool {
 	_, addrs, _ := a.resolver.Lookup(ctx, a.host)
-	return slices.ContainsFunc(addrs, publicip.IsPublic)
+	return slices.ContainsFunc(addrs, ipaddr.IsPublic)
 }
 
 // addRecord adds the TXT record of a challenge, and waits until the zone's name servers have it. Meanwhile the attempt

@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/site/acmetest"
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -25,20 +25,20 @@ const (
 )
 
 // withProviders runs a test for each kind of provider, with the zones example.org and example.net.
-func withProviders(t *testing.T, test func(*testing.T, *dnstest.Server)) {
+func withProviders(t *testing.T, test func(*testing.T, *zonetest.Server)) {
 	t.Parallel()
 	t.Run("Knot", func(t *testing.T) {
 		t.Parallel()
-		test(t, dnstest.NewKnot(t, "example.org", "example.net"))
+		test(t, zonetest.NewKnot(t, "example.org", "example.net"))
 	})
 	t.Run("Cloudflare", func(t *testing.T) {
 		t.Parallel()
-		test(t, dnstest.NewCloudflare(t, "example.org", "example.net").Server)
+		test(t, zonetest.NewCloudflare(t, "example.org", "example.net").Server)
 	})
 }
 
 // newSwarmWithZones has a CA and a DNS credential. The leader's own lookups find the given records.
-func newSwarmWithZones(t *testing.T, zones *dnstest.Server, records ...string) *fakeSwarm {
+func newSwarmWithZones(t *testing.T, zones *zonetest.Server, records ...string) *fakeSwarm {
 	s := newSwarmWithCA(t, acmetest.Options{Zones: zones.Addr})
 	s.connect(records...)
 	s.secret("dns", zones.Secret)
@@ -48,7 +48,7 @@ func newSwarmWithZones(t *testing.T, zones *dnstest.Server, records ...string) *
 
 func cleaned(c *state.Certificate) bool { return issued(c) && c.Record == nil }
 
-func (s *fakeSwarm) wantTexts(zones *dnstest.Server, name string, want ...string) {
+func (s *fakeSwarm) wantTexts(zones *zonetest.Server, name string, want ...string) {
 	s.Helper()
 	if got := zones.Query(s, name, "TXT"); !slices.Equal(got, want) {
 		s.Errorf("%s has %q, want %q", name, got, want)
@@ -57,7 +57,7 @@ func (s *fakeSwarm) wantTexts(zones *dnstest.Server, name string, want ...string
 
 // TestWildcard: a name without an address and its wildcard share a record name, with each other and with a third party.
 func TestWildcard(t *testing.T) {
-	withProviders(t, func(t *testing.T, zones *dnstest.Server) {
+	withProviders(t, func(t *testing.T, zones *zonetest.Server) {
 		zones.Add(t, anotherValue)
 		s := newSwarmWithZones(t, zones)
 		s.ca.Point(shop)
@@ -84,7 +84,7 @@ func TestRecordIsRemoved(t *testing.T) {
 		for _, sites := range []string{wildcard + ":80", ""} {
 			t.Run(strings.Trim(at, "/")+" "+sites, func(t *testing.T) {
 				t.Parallel()
-				zones := dnstest.NewCloudflare(t, "example.org").Server
+				zones := zonetest.NewCloudflare(t, "example.org").Server
 				s := newSwarmWithZones(t, zones)
 				arrived := s.ca.Stall(at, true)
 				s.deploy(wildcard + ":80")
@@ -104,9 +104,9 @@ func TestRecordIsRemoved(t *testing.T) {
 
 // TestWrongCredential stops only the wildcard, and the right one ends its pause.
 func TestWrongCredential(t *testing.T) {
-	withProviders(t, func(t *testing.T, zones *dnstest.Server) {
+	withProviders(t, func(t *testing.T, zones *zonetest.Server) {
 		s := newSwarmWithZones(t, zones)
-		s.secret("dns", []byte(strings.ReplaceAll(string(zones.Secret), dnstest.Key, wrongKey)))
+		s.secret("dns", []byte(strings.ReplaceAll(string(zones.Secret), zonetest.Key, wrongKey)))
 		s.deploy(shop + ":80 " + wildcard + ":80")
 		s.await(shop, issued)
 		text := s.await(wildcard, refusedTimes(2)).Failure.Text
@@ -136,7 +136,7 @@ func TestChoiceOfChallenge(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newSwarmWithZones(t, dnstest.NewCloudflare(t, "example.org").Server, c.host+" A "+c.addr)
+			s := newSwarmWithZones(t, zonetest.NewCloudflare(t, "example.org").Server, c.host+" A "+c.addr)
 			s.ca.Point(c.host)
 			if c.arrives {
 				s.ca.Point(c.host, "127.0.0.1")
@@ -153,8 +153,8 @@ func TestChoiceOfChallenge(t *testing.T) {
 // TestZoneIsNotPublic: the CA does not see the provider's records, and HTTP-01 follows.
 func TestZoneIsNotPublic(t *testing.T) {
 	t.Parallel()
-	zones := dnstest.NewCloudflare(t, "example.org").Server
-	s := newSwarmWithZones(t, dnstest.NewCloudflare(t, "example.org").Server)
+	zones := zonetest.NewCloudflare(t, "example.org").Server
+	s := newSwarmWithZones(t, zonetest.NewCloudflare(t, "example.org").Server)
 	s.label(state.LabelDNSProvider, zones.Setting("dns"))
 	s.deploy(shop + ":80 " + wildcard + ":80")
 	s.await(shop, cleaned)
@@ -166,7 +166,7 @@ func TestZoneIsNotPublic(t *testing.T) {
 }
 
 func TestChallengeAlias(t *testing.T) {
-	withProviders(t, func(t *testing.T, zones *dnstest.Server) {
+	withProviders(t, func(t *testing.T, zones *zonetest.Server) {
 		records := []string{
 			shopRecord + ". 60 CNAME _shop.example.net.",
 			"_acme-challenge.label.example.org. 60 CNAME d420c923.example.net.",
@@ -216,7 +216,7 @@ func TestLocate(t *testing.T) {
 		for _, closed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, port 53 closed: %v", name, closed), func(t *testing.T) {
 				t.Parallel()
-				provider, s := dnstest.NewCloudflare(t, c.zones...), newSwarm(t)
+				provider, s := zonetest.NewCloudflare(t, c.zones...), newSwarm(t)
 				provider.Add(t, c.provider...)
 				internet := s.connect(c.public...)
 				if closed {
@@ -260,8 +260,8 @@ func TestLookupSparesResolver(t *testing.T) {
 // TestSlowZone: a secondary server lacks the records, so these orders wait. They keep no other host waiting.
 func TestSlowZone(t *testing.T) {
 	t.Parallel()
-	zones := dnstest.NewCloudflare(t, "example.org")
-	zones.Secondaries = []string{dnstest.NewCloudflare(t, "example.org").Addr}
+	zones := zonetest.NewCloudflare(t, "example.org")
+	zones.Secondaries = []string{zonetest.NewCloudflare(t, "example.org").Addr}
 	s, sites := newSwarmWithZones(t, zones.Server, shop+" A 192.0.2.1"), ""
 	for i := range maxOrders {
 		sites += fmt.Sprintf("*.n%d.example.org:80 ", i)
@@ -282,7 +282,7 @@ func TestSlowZone(t *testing.T) {
 // TestClosedPort53: the leader cannot ask the name servers, which the CA can.
 func TestClosedPort53(t *testing.T) {
 	t.Parallel()
-	zones := dnstest.NewCloudflare(t, "example.org")
+	zones := zonetest.NewCloudflare(t, "example.org")
 	zones.StopDNS()
 	s := newSwarmWithZones(t, zones.Server)
 	s.stop()
@@ -300,7 +300,7 @@ func TestClosedPort53(t *testing.T) {
 // TestRemovalIsRepeated, and a certificate does not wait for it.
 func TestRemovalIsRepeated(t *testing.T) {
 	t.Parallel()
-	zones := dnstest.NewCloudflare(t, "example.org")
+	zones := zonetest.NewCloudflare(t, "example.org")
 	s := newSwarmWithZones(t, zones.Server)
 	s.ca.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
 		if strings.HasPrefix(r.URL.Path, acmetest.PathCertificate) {

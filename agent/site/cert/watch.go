@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -135,7 +135,7 @@ func (l *Leader) lookUp(ctx context.Context, host string) (lookup, error) {
 		if nodes[addr].Answers() {
 			signs.Add(1)
 		}
-		if i < maxFetches && publicip.IsPublic(addr) { // the name's owner must not aim the leader at its own network
+		if i < maxFetches && ipaddr.IsPublic(addr) { // the name's owner must not aim the leader at its own network
 			fetches.Go(func() {
 				if l.fetch(ctx, host, addr) == ownAnswer(v) {
 					signs.Add(1)

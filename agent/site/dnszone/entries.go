@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -87,7 +87,7 @@ func entryAddresses(nodes []*state.Node, private bool) map[string][]netip.Addr {
 			if all, _ := state.ParseWebAddresses(label); all != nil {
 				chosen[n.ID] = all
 			}
-		case publicip.IsPublic(a):
+		case ipaddr.IsPublic(a):
 			chosen[n.ID] = []netip.Addr{a}
 		case a.IsGlobalUnicast() || a.IsLoopback():
 			others[n.ID] = []netip.Addr{a}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
-	storewait "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -43,7 +42,7 @@ type Keeper struct {
 // Run is one term of the leader. It returns nil when ctx ends; a provider that fails is no error.
 func (k Keeper) Run(ctx context.Context) error {
 	t := &term{Keeper: k}
-	for now := range storewait.TicksWhile(ctx, k.Store, tick, isInUse) {
+	for now := range state.TicksWhile(ctx, k.Store, tick, isInUse) {
 		t.look(ctx, now)
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -27,14 +27,14 @@ const (
 // fakeSwarm is a store with a leader, on a clock of its own.
 type fakeSwarm struct {
 	*testing.T
-	dns   *dnstest.Server
+	dns   *zonetest.Server
 	store *state.Store
 	term  *term
 	now   time.Time
 }
 
 // newSwarm has the manager n1 and the worker n2.
-func newSwarm(t *testing.T, dns *dnstest.Server, id string) *fakeSwarm {
+func newSwarm(t *testing.T, dns *zonetest.Server, id string) *fakeSwarm {
 	s := &fakeSwarm{T: t, dns: dns, store: state.New(), now: time.Unix(1e9, 0)}
 	cluster := &state.Cluster{ID: id, Level: state.Level}
 	cluster.Spec.Labels = map[string]string{state.LabelDNSProvider: dns.Setting("dns")}
@@ -112,7 +112,7 @@ func (s *fakeSwarm) after(d time.Duration, host, addresses, problem string) {
 const soon = settle + time.Second
 
 func TestFailover(t *testing.T) {
-	withEach(t, func(t *testing.T, dns *dnstest.Server) {
+	withEach(t, func(t *testing.T, dns *zonetest.Server) {
 		s := newSwarm(t, dns, "a")
 		s.sites("*.example.org", "example.org")
 		s.after(soon, "*.example.org", all, "")
@@ -158,7 +158,7 @@ func TestFailover(t *testing.T) {
 }
 
 func TestOwnership(t *testing.T) {
-	withEach(t, func(t *testing.T, dns *dnstest.Server) {
+	withEach(t, func(t *testing.T, dns *zonetest.Server) {
 		const users = "198.51.100.9"
 		dns.Add(t, shop+". 3600 A "+one, shop+". 3600 A "+users, "www.example.org. CNAME example.net.")
 		s := newSwarm(t, dns, "a")
@@ -203,7 +203,7 @@ func TestOwnership(t *testing.T) {
 
 // newShop has the site shop, with its records.
 func newShop(t *testing.T, zone string) *fakeSwarm {
-	s := newSwarm(t, dnstest.NewCloudflare(t, zone).Server, "a")
+	s := newSwarm(t, zonetest.NewCloudflare(t, zone).Server, "a")
 	s.sites(shop)
 	s.after(soon, shop, all, "")
 	return s
@@ -240,7 +240,7 @@ func TestOnlyIPv6Node(t *testing.T) {
 
 // TestAnotherZone: the next provider has the name in a zone further up.
 func TestAnotherZone(t *testing.T) {
-	withEach(t, func(t *testing.T, dns *dnstest.Server) {
+	withEach(t, func(t *testing.T, dns *zonetest.Server) {
 		s := newShop(t, shop)
 		s.dns = dns
 		s.put(&state.Secret{ID: "s2", Spec: swarm.SecretSpec{
@@ -261,7 +261,7 @@ func manyHosts(n int) (hosts []string) {
 }
 
 func TestManyHosts(t *testing.T) {
-	withEach(t, func(t *testing.T, dns *dnstest.Server) {
+	withEach(t, func(t *testing.T, dns *zonetest.Server) {
 		s, hosts := newSwarm(t, dns, "a"), manyHosts(120)
 		s.sites(hosts...)
 		s.pass(soon)
@@ -274,7 +274,7 @@ func TestManyHosts(t *testing.T) {
 }
 
 func TestRequestsToCloudflare(t *testing.T) {
-	api := dnstest.NewCloudflare(t, "example.org")
+	api := zonetest.NewCloudflare(t, "example.org")
 	s, hosts := newSwarm(t, api.Server, "a"), manyHosts(100)
 	requests := func(what string, limit int, d time.Duration, addresses, problem string) {
 		t.Helper()
@@ -330,7 +330,7 @@ func TestEntryNodes(t *testing.T) {
 	at := func(a string) func(*state.Node) { return func(n *state.Node) { n.Status.Addr = a } }
 	closed := func(n *state.Node) { n.PortErrors = map[string]string{"443/tcp": "in use"} }
 	cutOff := func(n *state.Node) { n.Unreached = []string{"n1"} }
-	api := dnstest.NewCloudflare(t)
+	api := zonetest.NewCloudflare(t)
 	for name, c := range map[string]struct {
 		first, second func(*state.Node)
 		need          need
@@ -412,7 +412,7 @@ func publicPart(m reason.Message) (text string) {
 
 // TestProblemMarks: problems are stored with their table, and cause no further write, not even by a new leader.
 func TestProblemMarks(t *testing.T) {
-	withEach(t, func(t *testing.T, dns *dnstest.Server) {
+	withEach(t, func(t *testing.T, dns *zonetest.Server) {
 		dns.Add(t, shop+". 3600 A 198.51.100.9", "www.example.org. CNAME example.net.")
 		s := newSwarm(t, dns, "a")
 		public := map[string]string{

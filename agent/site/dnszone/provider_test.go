@@ -16,19 +16,19 @@ import (
 	"github.com/libdns/libdns"
 	"go.uber.org/goleak"
 
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // withEach runs a test with each kind of provider, which has the zone example.org.
-func withEach(t *testing.T, test func(*testing.T, *dnstest.Server)) {
-	t.Run("Knot", func(t *testing.T) { test(t, dnstest.NewKnot(t, "example.org")) })
-	t.Run("Cloudflare", func(t *testing.T) { test(t, dnstest.NewCloudflare(t, "example.org").Server) })
+func withEach(t *testing.T, test func(*testing.T, *zonetest.Server)) {
+	t.Run("Knot", func(t *testing.T) { test(t, zonetest.NewKnot(t, "example.org")) })
+	t.Run("Cloudflare", func(t *testing.T) { test(t, zonetest.NewCloudflare(t, "example.org").Server) })
 }
 
-func providerOf(t *testing.T, s *dnstest.Server) *Provider {
+func providerOf(t *testing.T, s *zonetest.Server) *Provider {
 	t.Helper()
 	setting, err := state.ParseDNSProvider(s.Setting("dns"))
 	if err != nil {
@@ -42,7 +42,7 @@ func providerOf(t *testing.T, s *dnstest.Server) *Provider {
 }
 
 func TestZone(t *testing.T) {
-	withEach(t, func(t *testing.T, s *dnstest.Server) {
+	withEach(t, func(t *testing.T, s *zonetest.Server) {
 		s.Add(t, "www.example.org. CNAME example.org.")
 		p := providerOf(t, s)
 		for _, host := range []string{"example.org", "a.b.Example.org.", "*.example.org", "www.example.org"} {
@@ -59,7 +59,7 @@ func TestZone(t *testing.T) {
 }
 
 func TestChallengeRecords(t *testing.T) {
-	withEach(t, func(t *testing.T, s *dnstest.Server) {
+	withEach(t, func(t *testing.T, s *zonetest.Server) {
 		const zone, name = "example.org.", "_acme-challenge.shop"
 		s.Add(t, `*.example.org. TXT "mine"`, name+`.example.org. TXT "other"`)
 		p, mine := providerOf(t, s), []libdns.Record{libdns.TXT{Name: name, Text: "mine"}}
@@ -93,7 +93,7 @@ func TestChallengeRecords(t *testing.T) {
 
 // TestOnlyOwnTexts: no change can match a record that the caller has not named in full.
 func TestOnlyOwnTexts(t *testing.T) {
-	withEach(t, func(t *testing.T, s *dnstest.Server) {
+	withEach(t, func(t *testing.T, s *zonetest.Server) {
 		s.Add(t, "www.example.org. A 192.0.2.1", `www.example.org. TXT "other"`)
 		p := providerOf(t, s)
 		for _, r := range []libdns.RR{
@@ -110,8 +110,8 @@ func TestOnlyOwnTexts(t *testing.T) {
 }
 
 func TestWrongCredential(t *testing.T) {
-	withEach(t, func(t *testing.T, s *dnstest.Server) {
-		s.Secret = []byte(strings.ReplaceAll(string(s.Secret), dnstest.Key, strings.Repeat("A", len(dnstest.Key))))
+	withEach(t, func(t *testing.T, s *zonetest.Server) {
+		s.Secret = []byte(strings.ReplaceAll(string(s.Secret), zonetest.Key, strings.Repeat("A", len(zonetest.Key))))
 		_, err := providerOf(t, s).Zone(t.Context(), "example.org")
 		if err == nil || !strings.Contains(err.Error(), "not accept") || strings.Contains(err.Error(), "AAAAAAAA") {
 			t.Errorf("got %v", err)
@@ -124,7 +124,7 @@ func TestCloudflare(t *testing.T) {
 	for i := range 60 {
 		zones = append(zones, fmt.Sprintf("z%d.example", i))
 	}
-	s := dnstest.NewCloudflare(t, append(zones, "example.org", "eu.example.org")...)
+	s := zonetest.NewCloudflare(t, append(zones, "example.org", "eu.example.org")...)
 	s.Pending = []string{"shop.eu.example.org"}
 	p, dialled := providerOf(t, s.Server), 0
 	p.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -154,10 +154,10 @@ func TestCloudflare(t *testing.T) {
 
 func TestTokenFormats(t *testing.T) {
 	for token, want := range map[string]string{
-		"cfut_" + dnstest.Key + "0a1b2c3d": "<nil>",
-		"cfat_" + dnstest.Key + "0a1b2c3d": "<nil>",
-		"cfk_" + dnstest.Key + "0a1b2c3d":  "Global API Key",
-		strings.Repeat("a", 37):            "Global API Key",
+		"cfut_" + zonetest.Key + "0a1b2c3d": "<nil>",
+		"cfat_" + zonetest.Key + "0a1b2c3d": "<nil>",
+		"cfk_" + zonetest.Key + "0a1b2c3d":  "Global API Key",
+		strings.Repeat("a", 37):             "Global API Key",
 	} {
 		if _, err := newCloudflare(nil, "", token); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %s", token, err, want)
@@ -167,7 +167,7 @@ func TestTokenFormats(t *testing.T) {
 
 // TestHungHandshake: the connection ends with the request.
 func TestHungHandshake(t *testing.T) {
-	p, err := New(state.DNSProvider{API: "https://api.test"}, []byte(dnstest.Key))
+	p, err := New(state.DNSProvider{API: "https://api.test"}, []byte(zonetest.Key))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,15 +212,15 @@ func TestKeyFiles(t *testing.T) {
 // FuzzCredential: no error repeats a setting or a secret.
 func FuzzCredential(f *testing.F) {
 	f.Add("ns.example.org:53:key", bindKey)
-	f.Add("cloudflare:token", "CF_API_TOKEN="+dnstest.Key)
-	f.Add(dnstest.Key, "")
+	f.Add("cloudflare:token", "CF_API_TOKEN="+zonetest.Key)
+	f.Add(zonetest.Key, "")
 	f.Fuzz(func(t *testing.T, text, secret string) {
 		setting, err := state.ParseDNSProvider(text)
 		if err == nil {
 			setting.Secret = "name"
 			_, err = New(setting, []byte(secret))
 		}
-		if err != nil && strings.Contains(err.Error(), dnstest.Key) {
+		if err != nil && strings.Contains(err.Error(), zonetest.Key) {
 			t.Error(err)
 		}
 	})

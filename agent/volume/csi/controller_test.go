@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/meshswarm/meshswarm/agent/volume/csi/csitest"
-	agenttask "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -206,7 +206,7 @@ func (w *world) mount(task, vol string) string {
 	node := w.nodes[w.store.View().Task(task).NodeID]
 	w.until(task+" has "+vol, func() bool {
 		p, err := node.mount(w.t.Context(), task, "id-"+vol)
-		if err != nil && !errors.Is(err, agenttask.ErrTemporary) {
+		if err != nil && !errors.Is(err, worker.ErrTemporary) {
 			w.t.Fatal(err)
 		}
 		path = p

@@ -1,5 +1,5 @@
 // Package csi provides cluster volumes: storage that a CSI plugin creates, attaches to nodes and mounts there. Other
-// packages use only Node: as docker.ClusterVolumes for the node's tasks, and as manager.ClusterVolumes on the leader.
+// packages use only Node: as executor.ClusterVolumes for the node's tasks, and as manager.ClusterVolumes on the leader.
 //
 //	controller.go, controller_step.go  the leader's control loop: creates volumes, attaches them to the nodes whose
 //	                                   tasks use them, and detaches them again

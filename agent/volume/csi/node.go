@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -34,7 +34,7 @@ type NodeConfig struct {
 	Logger  *slog.Logger
 }
 
-// Node mounts cluster volumes on this node, and unmounts them: docker.ClusterVolumes.
+// Node mounts cluster volumes on this node, and unmounts them: executor.ClusterVolumes.
 type Node struct {
 	// Plugins are those of this machine.
 	Plugins *Finder
@@ -82,7 +82,7 @@ func (n *Node) Tasks() []string {
 
 // Mount mounts the cluster volumes of a task, and replaces their entries in spec.Mounts by bind mounts of their paths
 // on this machine. Block devices become devices of the container. Mount modifies spec, whose mounts must be in the
-// task's order. It may be called again for volumes that are mounted. After an error that matches task.ErrTemporary, a
+// task's order. It may be called again for volumes that are mounted. After an error that matches worker.ErrTemporary, a
 // later call may succeed, once the managers or the plugin have made progress.
 func (n *Node) Mount(
 	ctx context.Context, t state.AssignedTask, spec *swarm.ContainerSpec,
@@ -158,7 +158,7 @@ func (n *Node) mount(ctx context.Context, taskID, id string) (string, error) {
 	if err := p.mount(ctx, id, g); err != nil {
 		err = fmt.Errorf("volume %s: %w", g.Name, err)
 		if answer, ok := errors.AsType[*Error](err); ok && answer.Temporary() {
-			err = task.Temporary(err)
+			err = worker.Temporary(err)
 		}
 		return "", err
 	}
@@ -177,10 +177,10 @@ func (n *Node) grant(ctx context.Context, taskID, id string) (g state.VolumeGran
 		}
 	}
 	if err != nil {
-		return g, task.Temporary(fmt.Errorf("ask the managers for a cluster volume: %w", err))
+		return g, worker.Temporary(fmt.Errorf("ask the managers for a cluster volume: %w", err))
 	}
 	if g.Wait != "" {
-		return g, task.Temporary(errors.New(g.Wait))
+		return g, worker.Temporary(errors.New(g.Wait))
 	}
 	return g, nil
 }

@@ -17,7 +17,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/copier"
@@ -29,7 +29,7 @@ const passMagic = "MSVS" + string(rune(snapshot.Version))
 // validName matches the names that all engines allow for volumes.
 var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
-// ServeArchive answers ownapi.PathNodeExport and PathNodeImport. Its errors have the classes of errdefs.
+// ServeArchive answers api.PathNodeExport and PathNodeImport. Its errors have the classes of errdefs.
 func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.Request) (err error) {
 	query := r.URL.Query()
 	name := query.Get("volume")
@@ -52,7 +52,7 @@ func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.
 		}
 		err = into.importTar(ctx, w, v, r.Body)
 	} else {
-		budget := ownapi.DefaultExportPause
+		budget := api.DefaultExportPause
 		if query.Has("pause") {
 			if budget, err = time.ParseDuration(query.Get("pause")); err != nil || budget < 0 {
 				return apierr.Invalid("pause: %q is not a duration such as 2s, or 0", query.Get("pause"))
@@ -94,7 +94,7 @@ func (d *Disk) importTar(ctx context.Context, w http.ResponseWriter, v Volume, a
 		return err
 	}
 	in.mark.Token = ""
-	return httputils.WriteJSON(w, http.StatusCreated, ownapi.Imported{Warning: in.Note()})
+	return httputils.WriteJSON(w, http.StatusCreated, api.Imported{Warning: in.Note()})
 }
 
 // exportTar answers with a tar archive. An error after the first byte is reported in the HTTP trailer.
@@ -116,23 +116,23 @@ func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string
 	if len(writers) > 0 {
 		repo := snapshot.OpenDir(dir, "export")
 		if h, err := d.snapshot(ctx, repo, name, budget); err == nil {
-			w.Header().Set(ownapi.SizeHeader, strconv.FormatInt(h.Size, 10))
+			w.Header().Set(api.SizeHeader, strconv.FormatInt(h.Size, 10))
 			pass = func(tar snapshot.Sink) error { return snapshot.Restore(ctx, repo, h.ID, nil, tar) }
 		} else {
-			w.Header().Set(ownapi.WarningHeader, strconv.QuoteToASCII(err.Error()))
+			w.Header().Set(api.WarningHeader, strconv.QuoteToASCII(err.Error()))
 			pass = func(tar snapshot.Sink) error { return d.scanOnce(ctx, names, copier.Request{}, tar) }
 		}
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	w.Header().Set("Trailer", ownapi.ResultTrailer)
+	w.Header().Set("Trailer", api.ResultTrailer)
 	tar := snapshot.NewTarWriter(w, dir)
 	defer tar.Close()
-	result := ownapi.ResultOK
+	result := api.ResultOK
 	if err := pass(tar); err != nil {
 		result = strconv.QuoteToASCII(fmt.Sprintf("%.500s", err))
 	}
 	_ = http.NewResponseController(w).Flush() // so that it is a trailer also if nothing has been written
-	w.Header().Set(ownapi.ResultTrailer, result)
+	w.Header().Set(api.ResultTrailer, result)
 	return nil
 }
 

@@ -21,12 +21,11 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/volume/pause"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -44,7 +43,7 @@ const (
 	// labelCopier is on a copier's container, and names its directory. labelFilled is on a volume that this package has
 	// created, and holds the token of the file that marks it as incomplete.
 	labelCopier = "meshswarm.copier"
-	labelFilled = stackvolume.LabelFilled
+	labelFilled = state.LabelFilled
 )
 
 // anonymous reports whether a name is one that engines make up for volumes.
@@ -55,9 +54,9 @@ func anonymous(name string) bool {
 // ErrNoVolume is wrapped by the error for a volume that this node does not have.
 var ErrNoVolume = reason.Errorf("no such volume")
 
-// Helpers runs the containers of copiers, and creates the volumes that they fill (docker.Helpers).
+// Helpers runs the containers of copiers, and creates the volumes that they fill (executor.Helpers).
 type Helpers interface {
-	Engine(ctx context.Context) (docker.Engine, error)
+	Engine(ctx context.Context) (executor.Engine, error)
 	Start(ctx context.Context, command, dir string, mounts []mount.Mount, labels map[string]string) (string, error)
 	Stop(ctx context.Context, id string) error
 	CreateIncomplete(ctx context.Context, name string, labels map[string]string) (volume.Volume, error)
@@ -162,7 +161,7 @@ func (d *Disk) Describe(ctx context.Context, names []string) (out []Volume, err 
 		if err != nil {
 			return nil, err
 		}
-		own := []string{state.LabelSwarm, state.LabelNode, state.LabelHost, labelFilled, stackvolume.LabelVolumeID}
+		own := []string{state.LabelSwarm, state.LabelNode, state.LabelHost, labelFilled, state.LabelVolumeID}
 		for _, key := range own {
 			delete(v.Labels, key)
 		}

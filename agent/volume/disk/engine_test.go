@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/engine/shim"
 )
 
@@ -95,8 +95,8 @@ func check(t *testing.T, errs ...error) {
 // path returns the place of VOLUME or VOLUME/file.
 func (n *testNode) path(name string) string { return filepath.Join(n.dir, "volumes", name) }
 
-func (n *testNode) Engine(context.Context) (e docker.Engine, _ error) {
-	e.ID = docker.BuiltinID
+func (n *testNode) Engine(context.Context) (e executor.Engine, _ error) {
+	e.ID = executor.BuiltinID
 	return e, nil
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
@@ -88,7 +88,7 @@ func namesContainer(t *swarm.TaskSpec) bool {
 	return t.NetworkAttachmentSpec.ContainerID != "" && t.ContainerSpec.Labels[sandboxLabel] != ""
 }
 
-// Prepare implements task.Controller.
+// Prepare implements worker.Controller.
 func (a *attachmentController) Prepare(ctx context.Context) error {
 	if err := a.awaitOldSandbox(ctx); err != nil {
 		return err
@@ -130,7 +130,7 @@ func (a *attachmentController) awaitOldSandbox(ctx context.Context) error {
 	}
 }
 
-// Start implements task.Controller: it waits until the user, or the engine, starts the container.
+// Start implements worker.Controller: it waits until the user, or the engine, starts the container.
 func (a *attachmentController) Start(ctx context.Context) error {
 	kicked, stop := a.events.watch(a.container)
 	defer stop()
@@ -159,7 +159,7 @@ func (a *attachmentController) Start(ctx context.Context) error {
 	}
 }
 
-// Wait implements task.Controller.
+// Wait implements worker.Controller.
 func (a *attachmentController) Wait(ctx context.Context) error {
 	kicked, stop := a.events.watch(a.container)
 	defer stop()
@@ -252,7 +252,7 @@ func (a *attachmentController) stopContainer(ctx context.Context) error {
 	return wrap("stop container", err)
 }
 
-// Shutdown implements task.Controller. It stops the container, which has lost its network.
+// Shutdown implements worker.Controller. It stops the container, which has lost its network.
 func (a *attachmentController) Shutdown(ctx context.Context) error {
 	found, err := a.find(ctx)
 	if err != nil {
@@ -281,13 +281,13 @@ func (a *attachmentController) runsInSandbox(found *container.InspectResponse) b
 	return found.HostConfig.NetworkMode == container.NetworkMode("container:"+a.sandbox.name)
 }
 
-// Remove implements task.Controller.
+// Remove implements worker.Controller.
 func (a *attachmentController) Remove(ctx context.Context) error {
 	a.sandbox.attached = false
 	return a.remover.remove(ctx, a.sandbox.id)
 }
 
-// Status implements task.Controller.
+// Status implements worker.Controller.
 func (a *attachmentController) Status(ctx context.Context) (*swarm.ContainerStatus, error) {
 	found, err := a.find(ctx)
 	if err != nil || found == nil {
@@ -320,4 +320,4 @@ func (sb *taskSandbox) configureEtcFiles(spec *swarm.ContainerSpec, cfg *contain
 	sb.configureLocal(host)
 }
 
-var _ task.Controller = (*attachmentController)(nil)
+var _ worker.Controller = (*attachmentController)(nil)

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sys/unix"
 
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/engine/binds"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -75,7 +75,7 @@ func (e Engine) rangeAccount() int {
 func (ch *checker) imageUsers(ctx context.Context, names []string) map[string]string {
 	users := map[string]string{}
 	for _, name := range names {
-		found, err := ch.images.lookup(ctx, image.Name(name))
+		found, err := ch.images.lookup(ctx, imagecopy.Name(name))
 		if err != nil || found.name == "" {
 			continue
 		}

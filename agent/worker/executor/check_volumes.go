@@ -5,7 +5,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // The limits of the search for files that tasks have added to a volume: in all, and in one directory.
@@ -35,7 +35,7 @@ func (vv *volumeVersions) describeVolumes(ctx context.Context, names []string, f
 		contents, err := vv.contents(ctx, inv, name)
 		if err != nil {
 			vv.log.Warn("find the files that tasks have changed", "volume", name, "err", err)
-			contents.Changed, contents.HoldsData = seed.Files{checkout.Top: {}}, true
+			contents.Changed, contents.HoldsData = seed.Files{projectfiles.Top: {}}, true
 		}
 		if len(contents.Changed) > 0 {
 			found.ChangedFiles[name] = changedFiles(contents)
@@ -48,7 +48,7 @@ func (vv *volumeVersions) describeVolumes(ctx context.Context, names []string, f
 }
 
 // contents compares a volume with its record. Of a volume that has never had a seed, it lists only one entry.
-func (vv *volumeVersions) contents(ctx context.Context, inv *inventory, name string) (checkout.Contents, error) {
+func (vv *volumeVersions) contents(ctx context.Context, inv *inventory, name string) (projectfiles.Contents, error) {
 	var record seed.Record
 	comparison := seed.Comparison{Limit: 1, Found: seed.Files{}}
 	c := inv.named(name)
@@ -57,7 +57,7 @@ func (vv *volumeVersions) contents(ctx context.Context, inv *inventory, name str
 	} else {
 		var err error
 		if record, err = vv.records.Record(c); err != nil {
-			return checkout.Contents{}, err
+			return projectfiles.Contents{}, err
 		}
 		if v := inv.volume(c.Volume); c.Foreign && v != nil {
 			record.Files = seed.Stamped(v.Mountpoint)
@@ -73,18 +73,18 @@ func (vv *volumeVersions) contents(ctx context.Context, inv *inventory, name str
 	contents := record.Contents(comparison.Found)
 	contents.Version, contents.HoldsData = c.SeedID, c.Changed || len(changes) > 0
 	if len(changes) >= comparison.Limit {
-		contents.Changed[checkout.Top] = seed.Entry{}
+		contents.Changed[projectfiles.Top] = seed.Entry{}
 	}
 	return contents, err
 }
 
 // changedFiles maps the files that tasks have changed in a volume to their hashes in the seed. The hash is "" for a
 // file that is not in the seed. If there are too many, the seed's files are preferred.
-func changedFiles(contents checkout.Contents) map[string]string {
+func changedFiles(contents projectfiles.Contents) map[string]string {
 	hashes := map[string]string{}
 	names := contents.Changed.Names()
 	if len(names) == 0 {
-		names = []string{checkout.Top}
+		names = []string{projectfiles.Top}
 	}
 	for _, seeded := range []bool{true, false} {
 		for _, file := range names {

@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -136,7 +136,7 @@ func (cs *containers) remove(ctx context.Context, id string) error {
 			return wrap("remove container", err)
 		}
 		if ctxtime.Sleep(ctx, removalPoll) != nil {
-			return task.Temporary(wrap("remove container", err))
+			return worker.Temporary(wrap("remove container", err))
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (cs *containers) keepLog(ctx context.Context, c container.Summary) error {
 		return nil
 	}
 	if err := cs.beforeRemoval(ctx, c); err != nil {
-		return task.Temporary(fmt.Errorf("keep the container's log: %w", err))
+		return worker.Temporary(fmt.Errorf("keep the container's log: %w", err))
 	}
 	return nil
 }

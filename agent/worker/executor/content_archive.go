@@ -22,7 +22,7 @@ import (
 	"github.com/moby/sys/user"
 
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A secret with state.ArchiveMode is unpacked in memory, beside the task's other secrets. A large archive is unpacked
@@ -57,7 +57,7 @@ func mountTargets(files []*contentFile, mounts []mount.Mount) map[string]bool {
 }
 
 func isDirectoryArchive(secret []byte) bool {
-	if large, _ := checkout.ParseLarge(secret); large != nil {
+	if large, _ := projectfiles.ParseLarge(secret); large != nil {
 		return large.Directory
 	}
 	first, err := tar.NewReader(bytes.NewReader(secret)).Next()
@@ -66,17 +66,17 @@ func isDirectoryArchive(secret []byte) bool {
 
 // writeSmall writes the entries of a small archive under a name.
 func (u *unpacker) writeSmall(w *tar.Writer, f *contentFile, name string) error {
-	return u.write(w, f, name, func(visit checkout.Visitor) error {
-		return checkout.Walk(bytes.NewReader(f.data), int64(len(f.data)), visit)
+	return u.write(w, f, name, func(visit projectfiles.Visitor) error {
+		return projectfiles.Walk(bytes.NewReader(f.data), int64(len(f.data)), visit)
 	})
 }
 
 // unpackLarge unpacks a large archive under a name in the sandbox's volume on disk. Its secret files are left empty
 // there. They are returned, so that the caller can mount them from memory.
 func (u *unpacker) unpackLarge(
-	ctx context.Context, f *contentFile, large *checkout.Large, name string,
+	ctx context.Context, f *contentFile, large *projectfiles.Large, name string,
 ) (secrets []*contentFile, _ error) {
-	walk := func(visit checkout.Visitor) error {
+	walk := func(visit projectfiles.Visitor) error {
 		return u.content.walkImage(ctx, large, func(h *tar.Header, content io.Reader) error {
 			target := path.Join(f.path, h.Name)
 			data, isSecret := large.Secret[h.Name]
@@ -110,7 +110,7 @@ func (u *unpacker) isCovered(f *contentFile, target string) bool {
 
 // write writes the entries of an archive under a name. An entry that is not world-readable is given to the service's
 // user.
-func (u *unpacker) write(w *tar.Writer, f *contentFile, name string, walk func(checkout.Visitor) error) error {
+func (u *unpacker) write(w *tar.Writer, f *contentFile, name string, walk func(projectfiles.Visitor) error) error {
 	types := map[string]byte{}
 	now := time.Now()
 	add := func(h *tar.Header, content io.Reader) error {
@@ -167,10 +167,10 @@ func (u *unpacker) unpackAllLarge(
 	ctx context.Context, files []*contentFile,
 ) (mounts []mount.Mount, rest []*contentFile, _ error) {
 	for n, f := range files {
-		var large *checkout.Large
+		var large *projectfiles.Large
 		var err error
 		if f.isArchive {
-			large, err = checkout.ParseLarge(f.data)
+			large, err = projectfiles.ParseLarge(f.data)
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", f, err)

@@ -12,8 +12,8 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // contentSource reads what tasks get as files: secrets and configs from a manager, and a project's large archives from
@@ -38,7 +38,7 @@ func (s *contentSource) fetch(ctx context.Context, taskID string, files ...*cont
 			case errors.Is(err, fs.ErrNotExist):
 				return fmt.Errorf("%s: it was removed", f)
 			case err != nil:
-				return task.Temporary(fmt.Errorf("waiting for the content of %s: %w", f, err))
+				return worker.Temporary(fmt.Errorf("waiting for the content of %s: %w", f, err))
 			}
 			return nil
 		})
@@ -47,7 +47,7 @@ func (s *contentSource) fetch(ctx context.Context, taskID string, files ...*cont
 }
 
 // walkImage reads a large archive from the image that carries it. Its secret files are empty there.
-func (s *contentSource) walkImage(ctx context.Context, large *checkout.Large, visit checkout.Visitor) error {
+func (s *contentSource) walkImage(ctx context.Context, large *projectfiles.Large, visit projectfiles.Visitor) error {
 	id, err := s.images.fetchFilesImage(ctx, large.Image)
 	if err != nil {
 		return err
@@ -57,22 +57,22 @@ func (s *contentSource) walkImage(ctx context.Context, large *checkout.Large, vi
 		return wrap("read the image with the files", err)
 	}
 	defer saved.Close()
-	archive, err := checkout.FindArchive(saved)
+	archive, err := projectfiles.FindArchive(saved)
 	if err != nil {
 		return err
 	}
-	return checkout.Walk(archive, checkout.MaxSize, visit)
+	return projectfiles.Walk(archive, projectfiles.MaxSize, visit)
 }
 
 // walkFiles visits all files of a project's archive. secret is either the archive itself, or refers to the image of a
 // large archive and holds its secret files.
-func (s *contentSource) walkFiles(ctx context.Context, secret []byte, visit checkout.Visitor) error {
-	large, err := checkout.ParseLarge(secret)
+func (s *contentSource) walkFiles(ctx context.Context, secret []byte, visit projectfiles.Visitor) error {
+	large, err := projectfiles.ParseLarge(secret)
 	if err != nil {
 		return err
 	}
 	if large == nil {
-		return checkout.Walk(bytes.NewReader(secret), int64(len(secret)), visit)
+		return projectfiles.Walk(bytes.NewReader(secret), int64(len(secret)), visit)
 	}
 	return s.walkImage(ctx, large, func(h *tar.Header, content io.Reader) error {
 		if data, isSecret := large.Secret[h.Name]; isSecret && h.Typeflag == tar.TypeReg {

@@ -17,9 +17,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -46,7 +46,7 @@ func TestContent(t *testing.T) {
 	canary := "canary" + state.NewID()
 	var away atomic.Bool
 	away.Store(true)
-	n := newNode(t, api, func(cfg *docker.Config) {
+	n := newNode(t, api, func(cfg *executor.Config) {
 		cfg.Content = func(_ context.Context, taskID string, kind state.Kind, id string) ([]byte, bool, error) {
 			if away.Load() {
 				return nil, false, errors.New("no manager answers")
@@ -58,7 +58,7 @@ func TestContent(t *testing.T) {
 		}
 	})
 	e := n.life(t)
-	at := tasktest.NewTask("files", "/run/secrets/plain", "/opt/app/key", "/template", "/etc/hosts", "/away/"+canary)
+	at := workertest.NewTask("files", "/run/secrets/plain", "/opt/app/key", "/template", "/etc/hosts", "/away/"+canary)
 	spec := at.Spec.ContainerSpec
 	spec.User, spec.ReadOnly, spec.Env = "1234", true, []string{"WHO=me"}
 	spec.Secrets = []*swarm.SecretReference{
@@ -76,7 +76,7 @@ func TestContent(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if err := c.Prepare(t.Context()); !errors.Is(err, task.ErrTemporary) ||
+	if err := c.Prepare(t.Context()); !errors.Is(err, worker.ErrTemporary) ||
 		!strings.Contains(err.Error(), "waiting for the content of") {
 		t.Fatalf("without a manager: %v", err)
 	}
@@ -152,7 +152,7 @@ func TestContent(t *testing.T) {
 // TestContentRefused: a task whose secrets or configs cannot be written ends with a reason.
 func TestContentRefused(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, engine(t), func(cfg *docker.Config) {
+	n := newNode(t, engine(t), func(cfg *executor.Config) {
 		cfg.Content = func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, bool, error) {
 			switch id {
 			case "gone":
@@ -177,7 +177,7 @@ func TestContentRefused(t *testing.T) {
 		{"no target", &swarm.SecretReference{SecretID: "a", SecretName: "a-name"}, "secret a-name has no target"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			at := tasktest.NewTask("run")
+			at := workertest.NewTask("run")
 			at.Spec.ContainerSpec.Secrets = []*swarm.SecretReference{tt.ref}
 			c, err := e.Controller(at)
 			if err != nil {
@@ -190,7 +190,7 @@ func TestContentRefused(t *testing.T) {
 			if err == nil {
 				err = c.Start(t.Context())
 			}
-			if err == nil || errors.Is(err, task.ErrTemporary) || !strings.Contains(err.Error(), tt.want) {
+			if err == nil || errors.Is(err, worker.ErrTemporary) || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("%v, want %q", err, tt.want)
 			}
 			if err := c.Remove(t.Context()); err != nil {

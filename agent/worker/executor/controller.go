@@ -16,8 +16,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -78,7 +78,7 @@ type controller struct {
 	checks   podmanChecks
 }
 
-// Prepare implements task.Controller.
+// Prepare implements worker.Controller.
 func (c *controller) Prepare(ctx context.Context) error {
 	spec, err := c.expand(ctx)
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *controller) Prepare(ctx context.Context) error {
 		}
 	}
 	if c.image.name == "" {
-		if c.image, err = c.images.fetch(ctx, image.Name(spec.Image), c.task.RegistryAuth); err != nil {
+		if c.image, err = c.images.fetch(ctx, imagecopy.Name(spec.Image), c.task.RegistryAuth); err != nil {
 			return err
 		}
 	}
@@ -134,7 +134,7 @@ func (c *controller) inspectAll(
 		return err
 	})
 	g.Go(func() (err error) {
-		c.image, err = c.images.lookup(ctx, image.Name(spec.Image))
+		c.image, err = c.images.lookup(ctx, imagecopy.Name(spec.Image))
 		return err
 	})
 	err = g.Wait()
@@ -231,7 +231,7 @@ func (c *controller) createContainer(
 	return nil
 }
 
-// Start implements task.Controller.
+// Start implements worker.Controller.
 func (c *controller) Start(ctx context.Context) error { return c.withRightVersions(ctx, c.start) }
 
 // withRightVersions calls start. If the container has the wrong versions of its volumes, it creates it again first.
@@ -333,7 +333,7 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// Wait implements task.Controller.
+// Wait implements worker.Controller.
 func (c *controller) Wait(ctx context.Context) error {
 	c.status.take()
 	c.healthy.note(c.task.Task.ServiceID)
@@ -356,7 +356,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		case found.State.Error != warning: // other engines keep the error of a start that has failed before
 			if info, err := c.engine.info(ctx); err == nil && info.Builtin() {
 				warning = found.State.Error
-				task.Warn(ctx, warning)
+				worker.Warn(ctx, warning)
 			}
 		}
 		if err := c.sandbox.attach(ctx); err != nil {
@@ -405,7 +405,7 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 	return nil, cmp.Or(c.interrupted(ctx, found.State), dead)
 }
 
-// exitError returns a *task.ExitError for a container that has ended, or nil after exit code 0 without any error.
+// exitError returns a *worker.ExitError for a container that has ended, or nil after exit code 0 without any error.
 func exitError(st *container.State, cause error) error {
 	if cause == nil && st.Error != "" {
 		cause = errors.New(st.Error)
@@ -416,10 +416,10 @@ func exitError(st *container.State, cause error) error {
 	if st.ExitCode == 0 && cause == nil {
 		return nil
 	}
-	return &task.ExitError{Code: st.ExitCode, Cause: cause}
+	return &worker.ExitError{Code: st.ExitCode, Cause: cause}
 }
 
-// Shutdown implements task.Controller.
+// Shutdown implements worker.Controller.
 func (c *controller) Shutdown(ctx context.Context) error {
 	if err := c.adoptStopped(ctx); err != nil {
 		return err
@@ -477,7 +477,7 @@ func (c *controller) stop(ctx context.Context) error {
 	return wrap("stop container", errors.Join(err, killErr))
 }
 
-// Remove implements task.Controller.
+// Remove implements worker.Controller.
 func (c *controller) Remove(ctx context.Context) error {
 	c.status.take()
 	c.sandbox.attached = false

@@ -10,14 +10,14 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // ownHost keeps a node's volumes from those of other tests on the engine.
-func ownHost(c *docker.Config) { c.Hostname = state.NewID() }
+func ownHost(c *executor.Config) { c.Hostname = state.NewID() }
 
 // Only the directories that were created for tasks are reported, once a task writes to them, and while they exist.
 func TestCreatedDirectories(t *testing.T) {
@@ -31,7 +31,7 @@ func TestCreatedDirectories(t *testing.T) {
 		{"", false, "[]"}, {"/data/pg", true, "[]"}, {"/data/pg/", false, "[/data/pg]"},
 		{"/data", false, "[/data/pg /data]"},
 	} {
-		e, at := n.life(t), tasktest.NewTask("print", "/proc/mounts")
+		e, at := n.life(t), workertest.NewTask("print", "/proc/mounts")
 		if step.readOnly {
 			at.Task.Slot = 0 // a global service creates it
 		}
@@ -65,7 +65,7 @@ func TestKeptVolumeHasOneWriter(t *testing.T) {
 	t.Cleanup(func() { _ = n.api.VolumeRemove(context.Background(), kept, true) })
 	e, ctx, service := n.life(t), t.Context(), "test-"+state.NewID()
 	next := func() state.AssignedTask {
-		at := tasktest.NewTask("run")
+		at := workertest.NewTask("run")
 		at.Task.ServiceName, at.ServiceLabels = service, map[string]string{state.LabelKeepUnnamed: "true"}
 		at.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Target: "/data"}}
 		return at
@@ -79,7 +79,7 @@ func TestKeptVolumeHasOneWriter(t *testing.T) {
 	if err := second.Prepare(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := second.Start(ctx); !errors.Is(err, task.ErrTemporary) {
+	if err := second.Start(ctx); !errors.Is(err, worker.ErrTemporary) {
 		t.Errorf("beside the first task: %v", err)
 	}
 	if err := errors.Join(first.Shutdown(ctx), first.Remove(ctx), second.Start(ctx)); err != nil {

@@ -9,11 +9,10 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -21,11 +20,11 @@ import (
 func (e *Executor) StackVolumes(ctx context.Context, req state.VolumeRequest) (out state.VolumeAnswer, err error) {
 	d := state.Discard{Name: req.Name, Stack: req.Stack, ID: req.ID}
 	switch req.Do {
-	case stackvolume.VolumesListStack:
+	case state.VolumesListStack:
 		out.Volumes, err = e.volumes.ofStack(ctx, req.Stack)
-	case stackvolume.VolumesDiscard:
+	case state.VolumesDiscard:
 		out.Users, err = e.volumes.discard(ctx, d)
-	case stackvolume.VolumesDropUnchanged:
+	case state.VolumesDropUnchanged:
 		out.Users, err = e.volumes.dropUnchanged(ctx, d)
 	default:
 		err = fmt.Errorf("%q is no request about the volumes of a stack", req.Do)
@@ -42,7 +41,7 @@ func outsiders(users []volumeUser) []volumeUser {
 	return slices.DeleteFunc(slices.Clone(users), func(u volumeUser) bool { return !u.isOutsider() })
 }
 
-// ofStack implements stackvolume.VolumesListStack.
+// ofStack implements state.VolumesListStack.
 func (nv *nodeVolumes) ofStack(ctx context.Context, stack string) (found []state.EngineVolume, _ error) {
 	all, used, err := nv.withUsers(ctx)
 	if err != nil {
@@ -63,12 +62,12 @@ func (nv *nodeVolumes) ofStack(ctx context.Context, stack string) (found []state
 
 // matches reports whether a volume is the one that d identifies.
 func (nv *nodeVolumes) matches(d state.Discard, v *volume.Volume) bool {
-	have := state.Volume{Name: v.Name, Stack: stackvolume.VolumeCreator(v, nv.owner.swarmID)}
-	have.ID = v.Labels[stackvolume.LabelVolumeID]
-	return d.Stack != "" && stackvolume.IsSameVolume(d, have) && !nv.engineVolumes.isForeign(v)
+	have := state.Volume{Name: v.Name, Stack: state.VolumeCreator(v, nv.owner.swarmID)}
+	have.ID = v.Labels[state.LabelVolumeID]
+	return d.Stack != "" && state.IsSameVolume(d, have) && !nv.engineVolumes.isForeign(v)
 }
 
-// discard implements stackvolume.VolumesDiscard. It returns the containers that it has to wait for.
+// discard implements state.VolumesDiscard. It returns the containers that it has to wait for.
 func (nv *nodeVolumes) discard(ctx context.Context, d state.Discard) (awaited []string, _ error) {
 	// Between the comparison and the removal, no task may discard the volume, too, and create its successor.
 	nv.discarding.Lock()
@@ -99,7 +98,7 @@ func (nv *nodeVolumes) discard(ctx context.Context, d state.Discard) (awaited []
 	return nil, ctx.Err()
 }
 
-// dropUnchanged implements stackvolume.VolumesDropUnchanged. It returns what still uses the volume.
+// dropUnchanged implements state.VolumesDropUnchanged. It returns what still uses the volume.
 func (nv *nodeVolumes) dropUnchanged(ctx context.Context, d state.Discard) (awaited []string, _ error) {
 	key := seed.Key{Name: d.Name}
 	err := nv.versions.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
@@ -154,7 +153,7 @@ func (vv *volumeVersions) dropSeeded(ctx context.Context, inv *inventory, versio
 // hasUntracked reports whether a seed has files that the next checkout may lack, such as uploads.
 func hasUntracked(files seed.Files) bool {
 	for _, e := range files {
-		isUntracked := e.Origin == checkout.Untracked || e.Origin == checkout.Ignored || e.NeverAdded
+		isUntracked := e.Origin == projectfiles.Untracked || e.Origin == projectfiles.Ignored || e.NeverAdded
 		if isUntracked && e.Kind != seed.Directory {
 			return true
 		}
@@ -182,11 +181,11 @@ func (tv *taskVolumes) clearDiscards(ctx context.Context) error {
 	for _, d := range tv.task.Discards {
 		awaited, err := tv.nodeVolumes.discard(ctx, d)
 		if err != nil {
-			return task.Temporary(reason.Errorf("waits until the old volume %s is removed: %s", d.Name,
+			return worker.Temporary(reason.Errorf("waits until the old volume %s is removed: %s", d.Name,
 				reason.Private(err.Error())))
 		}
 		if len(awaited) > 0 {
-			return task.Temporary(reason.Errorf("waits until the old volume %s is removed", d.Name))
+			return worker.Temporary(reason.Errorf("waits until the old volume %s is removed", d.Name))
 		}
 	}
 	return nil

@@ -5,10 +5,9 @@ import (
 	"maps"
 	"testing"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // ofShop is stage.seeded for a volume of the stack shop.
@@ -47,15 +46,15 @@ func TestDiscardGoesByIdentity(t *testing.T) {
 	old := s.start(s.ofShop("conf=1"), "dump")
 	old.do("write", "/app/conf", "old data")
 	discarded := s.identify()
-	if awaited := s.ask(stackvolume.VolumesDiscard, discarded); len(awaited) != 1 {
+	if awaited := s.ask(state.VolumesDiscard, discarded); len(awaited) != 1 {
 		t.Errorf("the node waits for %v, want the running task", awaited)
 	}
-	early := tasktest.NewTask("dump")
+	early := workertest.NewTask("dump")
 	early.Task.ServiceName, early.ServiceLabels = s.service, maps.Clone(s.labels)
 	s.ofShop("conf=1", discarded)(&early)
 	c, err := s.e.Controller(early)
 	s.must(err)
-	if err := c.Prepare(t.Context()); !errors.Is(err, task.ErrTemporary) {
+	if err := c.Prepare(t.Context()); !errors.Is(err, worker.ErrTemporary) {
 		t.Errorf("beside the old task: %v", err)
 	}
 	s.must(c.Remove(t.Context()))
@@ -64,11 +63,11 @@ func TestDiscardGoesByIdentity(t *testing.T) {
 	next := s.start(s.ofShop("conf=1", discarded), "dump")
 	next.do("expect", "/app/conf", "1")
 	next.stop()
-	s.ask(stackvolume.VolumesDiscard, discarded)
+	s.ask(state.VolumesDiscard, discarded)
 	if left := s.engineVolumes(t.Context()); len(left) != 1 {
 		t.Fatalf("after a late request: %v", left)
 	}
-	s.ask(stackvolume.VolumesDiscard, s.identify())
+	s.ask(state.VolumesDiscard, s.identify())
 	if left := s.engineVolumes(t.Context()); len(left) != 0 {
 		t.Errorf("left: %v", left)
 	}
@@ -101,7 +100,7 @@ func TestDropOnlyUnchanged(t *testing.T) {
 				}
 			}, "dump")
 			volume := s.identify()
-			if awaited := s.ask(stackvolume.VolumesDropUnchanged, volume); len(awaited) == 0 && !tt.isPlain {
+			if awaited := s.ask(state.VolumesDropUnchanged, volume); len(awaited) == 0 && !tt.isPlain {
 				t.Error("the node does not wait for the task")
 			}
 			if tt.written {
@@ -109,7 +108,7 @@ func TestDropOnlyUnchanged(t *testing.T) {
 			}
 			a.stop()
 			s.must(a.Remove(t.Context()))
-			s.ask(stackvolume.VolumesDropUnchanged, volume)
+			s.ask(state.VolumesDropUnchanged, volume)
 			if got := s.engineVolumes(t.Context()); len(got) != tt.left {
 				t.Errorf("left: %v", got)
 			}

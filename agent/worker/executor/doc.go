@@ -1,16 +1,16 @@
 // Package executor runs tasks through the Docker Engine API.
 //
-// Executor implements task.Executor. A task has two containers. The sandbox (package netstack/sandbox) owns the network
-// namespace and the host name; its image is made of the node's own static binary. The task's container joins the
-// sandbox's namespace, and has Docker's own labels (com.docker.swarm.*). The sandbox has only meshswarm.* labels. The
-// node writes the task's hosts, hostname and resolv.conf files.
+// Executor implements worker.Executor. A task has two containers. The sandbox (package netstack/sandbox) owns the
+// network namespace and the host name; its image is made of the node's own static binary. The task's container joins
+// the sandbox's namespace, and has Docker's own labels (com.docker.swarm.*). The sandbox has only meshswarm.* labels.
+// The node writes the task's hosts, hostname and resolv.conf files.
 //
 // Several nodes may share an engine. Everything has the labels of its swarm and node, and is found by them.
 //
 // The state of a task is always read from the engine (inspect). One subscription to the engine's events (Run) only
 // tells controllers when to look again. When the stream of events ends, all of them look, so a restart of the engine,
 // and the end of containers with it, is noticed without polling. While the engine is away, calls return
-// task.ErrTemporary.
+// worker.ErrTemporary.
 //
 // How sandboxes are connected is not decided here: Config.Network gets their descriptors.
 //

@@ -19,9 +19,9 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/stdcopy"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
@@ -31,8 +31,8 @@ func TestSuite(t *testing.T) {
 	t.Parallel()
 	api, p := throughProxy(t, engine(t))
 	n := newNode(t, api, nil)
-	tasktest.Suite(t, tasktest.Subject{
-		New:         func(t *testing.T) task.Executor { return n.life(t) },
+	workertest.Suite(t, workertest.Subject{
+		New:         func(t *testing.T) worker.Executor { return n.life(t) },
 		KillSandbox: n.killSandbox, Sicken: n.sicken,
 		SetAway: func(away bool) { p.setAway(t, away) },
 	})
@@ -47,7 +47,7 @@ func attach(at state.AssignedTask, network, addr string) state.AssignedTask {
 }
 
 // run prepares and starts a task, and removes it at the end of the test.
-func run(t *testing.T, e *docker.Executor, at state.AssignedTask) task.Controller {
+func run(t *testing.T, e *executor.Executor, at state.AssignedTask) worker.Controller {
 	t.Helper()
 	c, err := e.Controller(at)
 	if err != nil {
@@ -67,7 +67,7 @@ func run(t *testing.T, e *docker.Executor, at state.AssignedTask) task.Controlle
 	return c
 }
 
-func output(t *testing.T, e *docker.Executor, taskID string) string {
+func output(t *testing.T, e *executor.Executor, taskID string) string {
 	t.Helper()
 	r, _, err := e.Logs(t.Context(), taskID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: "all"})
 	if err != nil {
@@ -81,7 +81,7 @@ func output(t *testing.T, e *docker.Executor, taskID string) string {
 	return b.String()
 }
 
-func ended(t *testing.T, e *docker.Executor, c task.Controller, at state.AssignedTask) string {
+func ended(t *testing.T, e *executor.Executor, c worker.Controller, at state.AssignedTask) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -105,11 +105,11 @@ func TestTasksConnect(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			net := newNetwork(t)
-			n := newNode(t, api, func(cfg *docker.Config) { cfg.Kind, cfg.Network = c.kind, net })
+			n := newNode(t, api, func(cfg *executor.Config) { cfg.Kind, cfg.Network = c.kind, net })
 			e := n.life(t)
-			run(t, e, attach(tasktest.NewTask("echo", "10.0.16.5:80"), "net1", "10.0.16.5/24"))
+			run(t, e, attach(workertest.NewTask("echo", "10.0.16.5:80"), "net1", "10.0.16.5/24"))
 			from := attach(
-				attach(tasktest.NewTask("send", "10.0.16.5:80", "20000000"), "ingress", "10.0.0.6/20"),
+				attach(workertest.NewTask("send", "10.0.16.5:80", "20000000"), "ingress", "10.0.0.6/20"),
 				"net1",
 				"10.0.16.6/24",
 			)
@@ -142,7 +142,7 @@ func TestContainer(t *testing.T) {
 	e := n.life(t)
 	at := attach(
 		attach(
-			tasktest.NewTask(
+			workertest.NewTask(
 				"print",
 				"/etc/hosts",
 				"/etc/hostname",
@@ -232,12 +232,12 @@ func TestEngineComesBack(t *testing.T) {
 	api, p := throughProxy(t, direct)
 	n := newNode(t, api, nil)
 	e := n.life(t)
-	at := tasktest.NewTask("run")
+	at := workertest.NewTask("run")
 	c := run(t, e, at)
 	waited := make(chan error, 1)
 	go func() { waited <- c.Wait(context.Background()) }()
 	p.setAway(t, true)
-	if err := <-waited; !errors.Is(err, task.ErrTemporary) {
+	if err := <-waited; !errors.Is(err, worker.ErrTemporary) {
 		t.Fatalf("engine away: %v", err)
 	}
 	if err := direct.ContainerKill(t.Context(), at.Task.Name(), "KILL"); err != nil {
@@ -248,7 +248,7 @@ func TestEngineComesBack(t *testing.T) {
 		t.Errorf("engine back: %v", err)
 	}
 	// A later exit is noticed through the new stream of events.
-	other := tasktest.NewTask("run")
+	other := workertest.NewTask("run")
 	c = run(t, e, other)
 	go func() { waited <- c.Wait(context.Background()) }()
 	if err := direct.ContainerKill(t.Context(), other.Task.Name(), "KILL"); err != nil {
@@ -264,7 +264,7 @@ func TestSharedEngine(t *testing.T) {
 	t.Parallel()
 	api := engine(t)
 	a, b := newNode(t, api, nil), newNode(t, api, nil)
-	at := tasktest.NewTask("run")
+	at := workertest.NewTask("run")
 	ea, eb := a.life(t), b.life(t)
 	c := run(t, ea, at)
 	ids, err := eb.Leftovers(t.Context())
@@ -291,9 +291,9 @@ func TestRestartKeepsConnections(t *testing.T) {
 	t.Parallel()
 	api := engine(t)
 	net := newNetwork(t)
-	n := newNode(t, api, func(cfg *docker.Config) { cfg.Network = net })
+	n := newNode(t, api, func(cfg *executor.Config) { cfg.Network = net })
 	e := n.life(t)
-	at := attach(tasktest.NewTask("run"), "net1", "10.0.16.8/24")
+	at := attach(workertest.NewTask("run"), "net1", "10.0.16.8/24")
 	run(t, e, at)
 	e = n.life(t)
 	c, err := e.Controller(at)
@@ -327,7 +327,7 @@ func TestRestartKeepsConnections(t *testing.T) {
 func TestRestartWithoutTheSandboxDirectory(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, engine(t), nil)
-	at := attach(tasktest.NewTask("run"), "net1", "10.0.16.9/24")
+	at := attach(workertest.NewTask("run"), "net1", "10.0.16.9/24")
 	run(t, n.life(t), at)
 	if err := os.RemoveAll(filepath.Join(n.cfg.Dir, "sandboxes", at.Task.ID)); err != nil {
 		t.Fatal(err)
@@ -340,7 +340,7 @@ func TestRestartWithoutTheSandboxDirectory(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	err = c.Wait(ctx)
-	if err == nil || errors.Is(err, task.ErrTemporary) || errors.Is(err, context.DeadlineExceeded) {
+	if err == nil || errors.Is(err, worker.ErrTemporary) || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("wait: %v, want an error that ends the task", err)
 	}
 }
@@ -352,7 +352,7 @@ func TestSandboxMemory(t *testing.T) {
 	t.Parallel()
 	api := engine(t)
 	n := newNode(t, api, nil)
-	at := attach(tasktest.NewTask("run"), "net1", "10.0.16.9/24")
+	at := attach(workertest.NewTask("run"), "net1", "10.0.16.9/24")
 	run(t, n.life(t), at)
 	if os.Getuid() != 0 {
 		skiptest.Elsewhere(t, "only root may read the memory of the engine's processes")

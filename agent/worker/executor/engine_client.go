@@ -21,7 +21,7 @@ import (
 	"github.com/docker/docker/client"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 
-	enginegap "github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 const callTimeout = 30 * time.Second
@@ -124,12 +124,12 @@ func (ec *engineClient) hasSubpaths() bool {
 }
 
 // gaps returns the options that the engine lacks. On Podman, the node applies the start interval itself.
-func (ec *engineClient) gaps(info Engine) (gaps []enginegap.MissingOption) {
+func (ec *engineClient) gaps(info Engine) (gaps []state.MissingOption) {
 	if !ec.hasSubpaths() {
-		gaps = append(gaps, enginegap.MissingSubpath)
+		gaps = append(gaps, state.MissingSubpath)
 	}
 	if !info.Podman && versions.LessThan(ec.versioned().ClientVersion(), "1.44") {
-		gaps = append(gaps, enginegap.MissingStartInterval)
+		gaps = append(gaps, state.MissingStartInterval)
 	}
 	return gaps
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -125,7 +125,7 @@ func (ev *engineVolumes) incomplete() []string {
 
 func (ev *engineVolumes) checkComplete(name string) error {
 	if slices.Contains(ev.incomplete(), name) {
-		return task.Temporary(reason.Errorf("waits until volume %s has been filled", name))
+		return worker.Temporary(reason.Errorf("waits until volume %s has been filled", name))
 	}
 	return nil
 }

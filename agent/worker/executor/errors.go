@@ -13,7 +13,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -38,7 +38,7 @@ func wrapMessage(doing reason.Message, err error) error {
 	text := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
 	wrapped := reason.Errorf("%s: %w", doing, engineError{text: text, err: err})
 	if away(err) {
-		return task.Temporary(wrapped)
+		return worker.Temporary(wrapped)
 	}
 	return wrapped
 }

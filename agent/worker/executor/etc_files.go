@@ -17,7 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // The files in the sandbox's directory from which a task's programs learn names. The engine writes none for a container
@@ -172,7 +172,7 @@ func resolvConf(d *swarm.DNSConfig, search []string, alone bool) string {
 // nameServers returns a service's DNS settings for resolvConf. With an egress list, the node has to see the answers, so
 // it stands in for all name servers that are not in the task itself.
 func (sb *taskSandbox) nameServers(d *swarm.DNSConfig) *swarm.DNSConfig {
-	if d == nil || egresslist.In(sb.task.ServiceLabels) == nil {
+	if d == nil || egress.In(sb.task.ServiceLabels) == nil {
 		return d
 	}
 	through := *d

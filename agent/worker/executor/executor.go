@@ -14,8 +14,8 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"golang.org/x/time/rate"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/state"
@@ -53,7 +53,7 @@ type Executor struct {
 	healthy        *healthyServices
 }
 
-var _ task.Executor = (*Executor)(nil)
+var _ worker.Executor = (*Executor)(nil)
 
 // New checks the configuration.
 func New(cfg Config) (*Executor, error) {
@@ -134,8 +134,8 @@ func assemble(cfg Config) *Executor {
 	return e
 }
 
-// Controller implements task.Executor.
-func (e *Executor) Controller(t state.AssignedTask) (task.Controller, error) {
+// Controller implements worker.Executor.
+func (e *Executor) Controller(t state.AssignedTask) (worker.Controller, error) {
 	if t.Task.Single() {
 		return e.attachment(t)
 	}
@@ -196,7 +196,7 @@ func (e *Executor) sandbox(t *state.AssignedTask, name string, log *slog.Logger)
 	}
 }
 
-// Describe implements task.Executor.
+// Describe implements worker.Executor.
 func (e *Executor) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -215,17 +215,17 @@ func (e *Executor) Run(ctx context.Context) error {
 	return e.events.run(ctx)
 }
 
-// Leftovers implements task.Executor.
+// Leftovers implements worker.Executor.
 func (e *Executor) Leftovers(ctx context.Context) ([]string, error) {
 	return e.remover.leftovers(ctx)
 }
 
-// Remove implements task.Executor.
+// Remove implements worker.Executor.
 func (e *Executor) Remove(ctx context.Context, taskID string) error {
 	return e.remover.remove(ctx, taskID)
 }
 
-// Permit is task.Config.Permit: a task waits while a container of Compose or of Docker's swarm writes to one of the
+// Permit is worker.Config.Permit: a task waits while a container of Compose or of Docker's swarm writes to one of the
 // volumes that it writes to. Prepare checks that, too, but a prepared task may be held for minutes.
 func (e *Executor) Permit(ctx context.Context, t state.AssignedTask) error {
 	if t.Task.Single() || t.Spec.ContainerSpec == nil || len(writtenVolumes(t.Spec.ContainerSpec)) == 0 {
@@ -239,7 +239,7 @@ func (e *Executor) Container(ctx context.Context, taskID string) (string, error)
 	return e.containers.idOf(ctx, taskID)
 }
 
-// Logs implements task.Executor.
+// Logs implements worker.Executor.
 func (e *Executor) Logs(
 	ctx context.Context, taskID string, o container.LogsOptions,
 ) (r io.ReadCloser, tty bool, err error) {
@@ -252,7 +252,7 @@ func (e *Executor) Exec(ctx context.Context, taskID string, command []string) er
 	return e.containers.exec(ctx, taskID, command)
 }
 
-// HasHealthCheck is task.Config.HasHealthCheck.
+// HasHealthCheck is worker.Config.HasHealthCheck.
 func (e *Executor) HasHealthCheck(ctx context.Context, taskID string) (bool, error) {
 	return e.containers.hasHealthCheck(ctx, taskID)
 }
@@ -290,7 +290,7 @@ func (e *Executor) Prefetch(ctx context.Context, name string) error {
 	if _, err := e.sandboxImage.ensure(ctx); err != nil {
 		return err
 	}
-	_, err := e.images.fetch(ctx, image.Name(name), "")
+	_, err := e.images.fetch(ctx, imagecopy.Name(name), "")
 	return err
 }
 
@@ -348,12 +348,12 @@ func (e *Executor) DataPaths(ctx context.Context) ([]state.DataPath, error) {
 	return e.volumes.dataPaths(ctx)
 }
 
-// HasVolumes is task.Config.HasVolumes. Versions that hold no data do not count, nor do unnamed volumes below them.
+// HasVolumes is worker.Config.HasVolumes. Versions that hold no data do not count, nor do unnamed volumes below them.
 func (e *Executor) HasVolumes(ctx context.Context, taskID string) (bool, error) {
 	return e.versions.hasData(ctx, taskID)
 }
 
-// UnnamedVolumes is task.Leaderless.UnnamedVolumes.
+// UnnamedVolumes is worker.Leaderless.UnnamedVolumes.
 func (e *Executor) UnnamedVolumes(ctx context.Context, taskID string) (names []string, err error) {
 	return e.containers.unnamedVolumes(ctx, taskID)
 }

@@ -19,7 +19,7 @@ import (
 // and from a created container, too. That container counts as a running user of its volumes until Shutdown removes it.
 type filesController struct{ *controller }
 
-// Start implements task.Controller. It prepares the volumes as for a container that starts.
+// Start implements worker.Controller. It prepares the volumes as for a container that starts.
 func (c filesController) Start(ctx context.Context) error {
 	return c.withRightVersions(ctx, func(ctx context.Context) error {
 		found, err := c.inspect(ctx)
@@ -33,13 +33,13 @@ func (c filesController) Start(ctx context.Context) error {
 	})
 }
 
-// Wait implements task.Controller. The task never ends by itself.
+// Wait implements worker.Controller. The task never ends by itself.
 func (c filesController) Wait(ctx context.Context) error {
 	<-ctx.Done()
 	return context.Cause(ctx)
 }
 
-// Shutdown implements task.Controller. It removes the container, so that nothing is copied after the task has ended,
+// Shutdown implements worker.Controller. It removes the container, so that nothing is copied after the task has ended,
 // and then looks for the changes.
 func (c filesController) Shutdown(ctx context.Context) error {
 	found, err := c.inspect(ctx)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/secrets/secretenv"
 	"github.com/meshswarm/meshswarm/state"
@@ -27,7 +27,7 @@ func (c *controller) postStart(ctx context.Context, id string) error {
 	if _, has := c.task.Spec.ContainerSpec.Labels[state.LabelPostStart]; !has || c.postStarted {
 		return nil
 	}
-	task.ProgressMessage(ctx, reason.Public("running post_start"))
+	worker.ProgressMessage(ctx, reason.Public("running post_start"))
 	failure := c.runHooks(ctx, id, state.LabelPostStart, postStartLimit)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -56,7 +56,7 @@ func (c *controller) preStop(ctx context.Context, id string) (left int) {
 	c.preStopped = true
 	start := time.Now()
 	if err := c.runHooks(ctx, id, state.LabelPreStop, time.Duration(grace)*time.Second); err != nil {
-		c.preStopErr = reason.Errorf("%w: %v", task.ErrPreStop, err)
+		c.preStopErr = reason.Errorf("%w: %v", worker.ErrPreStop, err)
 	}
 	return max(grace-int(time.Since(start).Seconds()), min(grace, leastGrace))
 }

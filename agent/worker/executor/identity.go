@@ -4,7 +4,6 @@ import (
 	"github.com/docker/docker/api/types/filters"
 
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // Labels returns the labels that mark a container as belonging to a node. They are also set on a user's container that
@@ -44,5 +43,5 @@ func (o identity) owns(labels map[string]string, taskID string) bool {
 func (o identity) labelVolume(labels map[string]string) {
 	labels[state.LabelSwarm], labels[state.LabelNode] = o.swarmID, o.nodeID
 	labels[state.LabelHost] = o.hostname
-	labels[stackvolume.LabelVolumeID] = state.NewID()
+	labels[state.LabelVolumeID] = state.NewID()
 }

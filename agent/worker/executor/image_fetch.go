@@ -14,16 +14,16 @@ import (
 	"github.com/docker/go-units"
 	"github.com/prometheus/client_golang/prometheus"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/state/imagename"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// Images copies images from other nodes (image.Exchange).
+// Images copies images from other nodes (imagecopy.Exchange).
 type Images interface {
 	// Find asks the managers which image a name refers to.
-	Find(ctx context.Context, name string) (image.Image, error)
+	Find(ctx context.Context, name string) (imagecopy.Image, error)
 	// Copy copies the image with an ID to this node's engine, and returns the engine's ID for it. It calls report with
 	// its progress, from any goroutine.
 	Copy(ctx context.Context, id, name string, report func(string)) (own string, err error)
@@ -80,7 +80,7 @@ func newImageFetcher(cfg Config, log *slog.Logger) *imageFetcher {
 func (im *imageFetcher) lookup(ctx context.Context, name string) (engineImage, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	found, use, err := image.Lookup(ctx, im.api, name)
+	found, use, err := imagecopy.Lookup(ctx, im.api, name)
 	return engineImage{use, found.ID}, wrap("ask the engine for images", err)
 }
 
@@ -99,7 +99,7 @@ func (im *imageFetcher) fetch(ctx context.Context, name, auth string) (engineIma
 			return engineImage{}, context.Cause(ctx)
 		case <-tick.C:
 			if m := f.progress.Load(); m != nil {
-				task.ProgressMessage(ctx, *m)
+				worker.ProgressMessage(ctx, *m)
 			}
 		}
 	}
@@ -150,16 +150,16 @@ func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report pro
 	}
 	found, err := im.peers.Find(ctx, want.name)
 	if err != nil {
-		found = image.Image{ID: image.DigestOf(want.name)} // a worker may have it
+		found = imagecopy.Image{ID: imagecopy.DigestOf(want.name)} // a worker may have it
 	}
-	copyErr := image.ErrNowhere
+	copyErr := imagecopy.ErrNowhere
 	if found.Local {
 		var got engineImage
 		if got, copyErr = im.copyImage(ctx, found.ID, want.name, report); copyErr == nil {
 			return got, nil
 		}
 	}
-	if found.Unpushed && errors.Is(copyErr, image.ErrNowhere) {
+	if found.Unpushed && errors.Is(copyErr, imagecopy.ErrNowhere) {
 		return engineImage{}, reason.Errorf("image %s: it was built in this swarm, and no node that is up has it: "+
 			"build it again, as `meshswarm deploy` does for a service with a build section", want.name)
 	} else if found.Unpushed {
@@ -187,7 +187,7 @@ func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report pro
 		}
 	}
 	switch {
-	case errors.Is(copyErr, image.ErrNowhere):
+	case errors.Is(copyErr, imagecopy.ErrNowhere):
 		err = reason.Errorf("%w; and no manager has it: %s",
 			wrap(cannotPull(want.name), pullErr), pullRemedy(pullErr))
 	case found.Local: // the registry was only the last resort, so its error is not the reason
@@ -225,7 +225,7 @@ var errSilent = reason.Errorf("the registry has said nothing for %v", registryTi
 func (im *imageFetcher) pull(
 	ctx context.Context, ref string, want wantedImage, patience time.Duration, report progressFunc,
 ) (got engineImage, err error) {
-	if stackimage.IsReserved(ref) {
+	if imagename.IsReserved(ref) {
 		return got, reason.Errorf("no registry has the images of deployers")
 	}
 	im.log.Info("pulling image", "image", ref)
@@ -247,10 +247,10 @@ func (im *imageFetcher) pull(
 		return got, err
 	}
 	if got.name == "" {
-		return got, task.Temporary(fmt.Errorf("image %s was removed as soon as it was here", ref))
+		return got, worker.Temporary(fmt.Errorf("image %s was removed as soon as it was here", ref))
 	}
 	if ref != want.name {
-		if err := image.Tag(ctx, im.api, got.id, want.name); err != nil {
+		if err := imagecopy.Tag(ctx, im.api, got.id, want.name); err != nil {
 			im.log.Warn("name an image that was pulled", "image", want.name, "err", err)
 		}
 	}
@@ -282,8 +282,8 @@ func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered
 		return err
 	}
 	defer body.Close()
-	layers := map[string]image.Message{}
-	return image.ReadMessages(body, func(m image.Message) {
+	layers := map[string]imagecopy.Message{}
+	return imagecopy.ReadMessages(body, func(m imagecopy.Message) {
 		answered()
 		if m.ProgressDetail.Total <= 0 || m.ID == "" || m.Status != "Downloading" {
 			return
@@ -302,16 +302,16 @@ func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered
 // fetchFilesImage copies the image that carries a project's large archive from another node, unless the engine has it,
 // and returns the engine's ID for it. No registry has such an image.
 func (im *imageFetcher) fetchFilesImage(ctx context.Context, name string) (id string, _ error) {
-	if image.DigestOf(name) == "" { // a name, or the beginning of an ID, could find the files of another stack
+	if imagecopy.DigestOf(name) == "" { // a name, or the beginning of an ID, could find the files of another stack
 		return "", fmt.Errorf("the name of their image, %.200q, has no ID: deploy the stack again", name)
 	}
 	if have, err := im.lookup(ctx, name); err != nil || have.id != "" {
 		return have.id, err
 	}
-	err := image.ErrNowhere
+	err := imagecopy.ErrNowhere
 	if im.peers != nil {
-		task.ProgressMessage(ctx, reason.Public("copying the project's files from another node"))
-		id, err = im.peers.Copy(ctx, image.DigestOf(name), name, func(string) {})
+		worker.ProgressMessage(ctx, reason.Public("copying the project's files from another node"))
+		id, err = im.peers.Copy(ctx, imagecopy.DigestOf(name), name, func(string) {})
 	}
 	if err != nil {
 		return "", fmt.Errorf("they are not on this node, and cannot be copied (%w): deploy the stack again", err)

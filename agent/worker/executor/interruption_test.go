@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 )
 
 func TestInterruption(t *testing.T) {
@@ -26,17 +26,17 @@ func TestInterruption(t *testing.T) {
 	}{
 		"ended beside its sandbox":    {own: ended(0, hour), sandbox: runs},
 		"the node has removed that":   {own: ended(0, hour)},
-		"shutdown":                    {ended(0, hour), ended(0, hour), false, true, task.ErrRebooted},
-		"slow to stop":                {ended(137, 2*hour), ended(0, hour), false, true, task.ErrRebooted},
-		"loss of power":               {ended(255, hour), ended(255, hour), false, true, task.ErrRebooted},
+		"shutdown":                    {ended(0, hour), ended(0, hour), false, true, worker.ErrRebooted},
+		"slow to stop":                {ended(137, 2*hour), ended(0, hour), false, true, worker.ErrRebooted},
+		"loss of power":               {ended(255, hour), ended(255, hour), false, true, worker.ErrRebooted},
 		"ended long before a reboot":  {ended(0, hour), ended(0, 2*hour), false, true, nil},
-		"engine stops":                {ended(0, hour), ended(0, hour), true, false, task.ErrInterrupted},
-		"engine has begun to stop":    {runs, ended(0, hour), true, false, task.ErrInterrupted},
+		"engine stops":                {ended(0, hour), ended(0, hour), true, false, worker.ErrInterrupted},
+		"engine has begun to stop":    {runs, ended(0, hour), true, false, worker.ErrInterrupted},
 		"sandbox crashes":             {runs, ended(137, hour), true, false, nil},
 		"both crash while it watches": {ended(137, hour), ended(137, hour), true, false, nil},
 		"out of memory":               {own: victim, sandbox: ended(137, hour)},
-		"has lost a child to OOM":     {survivor, ended(0, hour), false, true, task.ErrRebooted},
-		"prepared before a reboot":    {&container.State{}, ended(255, hour), false, true, task.ErrRebooted},
+		"has lost a child to OOM":     {survivor, ended(0, hour), false, true, worker.ErrRebooted},
+		"prepared before a reboot":    {&container.State{}, ended(255, hour), false, true, worker.ErrRebooted},
 	} {
 		var sb *container.InspectResponse
 		if tc.sandbox != nil {

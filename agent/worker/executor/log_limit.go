@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	glob "github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // A task's log has at most logFiles files of logSize, unless its service or its engine says otherwise.
@@ -105,7 +105,7 @@ func podmanLimitsLogs() bool {
 		own, _ := os.UserConfigDir()
 		for _, dir := range []string{"/usr/share", "/etc", own} {
 			file := filepath.Join(dir, "containers", "containers.conf")
-			more, _ := glob.Glob(file+".d", "*.conf")
+			more, _ := filesystem.Glob(file+".d", "*.conf")
 			files = append(append(files, file), more...)
 		}
 	}

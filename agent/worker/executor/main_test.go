@@ -22,8 +22,8 @@ import (
 	"github.com/docker/docker/client"
 	"go.uber.org/goleak"
 
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/netstack/sandbox/sandboxtest"
@@ -90,8 +90,8 @@ func prepare(ctx context.Context, api *client.Client) (err error) {
 		return err
 	}
 	sum := sha256.Sum256(binary)
-	shared.sandbox = docker.SandboxRepository + ":" + hex.EncodeToString(sum[:])[:16]
-	return importImage(ctx, api, tasktest.Image, nil)
+	shared.sandbox = executor.SandboxRepository + ":" + hex.EncodeToString(sum[:])[:16]
+	return importImage(ctx, api, workertest.Image, nil)
 }
 
 // importImage creates an image with the program and further entries. A file's content is its Linkname.
@@ -208,13 +208,13 @@ func networks(id string) (state.AssignedNetwork, bool) {
 // node is one node on the engine, which may be restarted.
 type node struct {
 	api  *client.Client
-	cfg  docker.Config
+	cfg  executor.Config
 	stop func()
 }
 
-func newNode(t *testing.T, api *client.Client, change func(*docker.Config)) *node {
+func newNode(t *testing.T, api *client.Client, change func(*executor.Config)) *node {
 	t.Helper()
-	n := &node{api: api, stop: func() {}, cfg: docker.Config{
+	n := &node{api: api, stop: func() {}, cfg: executor.Config{
 		Client:   api,
 		NodeID:   "node" + state.NewID(),
 		SwarmID:  "swarm" + state.NewID(),
@@ -248,10 +248,10 @@ func newNode(t *testing.T, api *client.Client, change func(*docker.Config)) *nod
 }
 
 // life starts a new executor of the node, and ends the one before.
-func (n *node) life(t *testing.T) *docker.Executor {
+func (n *node) life(t *testing.T) *executor.Executor {
 	t.Helper()
 	n.stop()
-	e, err := docker.New(n.cfg)
+	e, err := executor.New(n.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

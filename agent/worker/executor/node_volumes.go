@@ -20,12 +20,11 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // LabelForkOf marks a fork: a volume with data that was set aside, such as a former holder's files after a failover.
 // Its value is the name of the original. A fork is only removed when a user asks for it by name.
-const LabelForkOf = stackvolume.LabelForkOf
+const LabelForkOf = state.LabelForkOf
 
 // RenameOption is a driver option for creating a volume in the built-in engine. Its value names an existing volume,
 // which the engine renames instead of creating an empty one.
@@ -132,8 +131,8 @@ func (nv *nodeVolumes) withData(ctx context.Context) ([]state.Volume, error) {
 				d.Service, d.Slot = "", state.Unclaimed
 			}
 		}
-		if stack := stackvolume.VolumeCreator(v, nv.owner.swarmID); isReportable(stack) && !nv.engineVolumes.isForeign(v) {
-			d.Stack, d.ID = stack, v.Labels[stackvolume.LabelVolumeID]
+		if stack := state.VolumeCreator(v, nv.owner.swarmID); isReportable(stack) && !nv.engineVolumes.isForeign(v) {
+			d.Stack, d.ID = stack, v.Labels[state.LabelVolumeID]
 		}
 		if at, err := time.Parse(time.RFC3339, v.CreatedAt); err == nil {
 			d.Created = at.UTC()

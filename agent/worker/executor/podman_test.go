@@ -17,7 +17,6 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 )
 
 // podmanAPI answers like Podman where that differs from Docker.
@@ -157,7 +156,7 @@ func TestReportedGaps(t *testing.T) {
 	podman := func(version string, options ...string) Engine {
 		return Engine{Podman: true, Info: system.Info{ServerVersion: version, SecurityOptions: options}}
 	}
-	subpath, interval := enginegap.MissingSubpath.Entry(), enginegap.MissingStartInterval.Entry()
+	subpath, interval := state.MissingSubpath.Entry(), state.MissingStartInterval.Entry()
 	ulimits := state.NoLimit(state.LimitUlimits)
 	for name, tt := range map[string]struct {
 		api  string

@@ -15,9 +15,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/moby/sys/user"
 
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // How the node reads the files of a project, which package checkout describes.
@@ -25,12 +25,12 @@ import (
 // ProjectFiles writes the files of a project's secret as a tar archive. Unless wanted is nil, it writes only the
 // entries whose names that accepts. The error wraps fs.ErrNotExist if no node has the image with the files.
 func (e *Executor) ProjectFiles(ctx context.Context, secret []byte, wanted func(string) bool, w io.Writer) error {
-	large, err := checkout.ParseLarge(secret)
+	large, err := projectfiles.ParseLarge(secret)
 	if err != nil {
 		return err
 	}
 	if large != nil {
-		if _, err := e.images.fetchFilesImage(ctx, large.Image); errors.Is(err, image.ErrNowhere) {
+		if _, err := e.images.fetchFilesImage(ctx, large.Image); errors.Is(err, imagecopy.ErrNowhere) {
 			return fmt.Errorf("the image with the files: %w", fs.ErrNotExist)
 		} else if err != nil {
 			return err
@@ -59,7 +59,7 @@ func (c *controller) fetchProjectFiles(ctx context.Context, spec *swarm.Containe
 		if err := c.content.fetch(ctx, c.id, f); err != nil {
 			return err
 		}
-		large, err := checkout.ParseLarge(f.data)
+		large, err := projectfiles.ParseLarge(f.data)
 		if large != nil {
 			_, err = c.images.fetchFilesImage(ctx, large.Image)
 		}
@@ -70,8 +70,8 @@ func (c *controller) fetchProjectFiles(ctx context.Context, spec *swarm.Containe
 	return nil
 }
 
-// openSeed returns the files with which a volume starts, as a tar archive in the order of checkout.Walk. They belong to
-// the service's user. The caller closes the archive.
+// openSeed returns the files with which a volume starts, as a tar archive in the order of projectfiles.Walk. They
+// belong to the service's user. The caller closes the archive.
 func (tv *taskVolumes) openSeed(ctx context.Context, seed *swarm.SecretReference) (io.ReadCloser, error) {
 	f := &contentFile{kind: state.KindSecret, id: seed.SecretID, name: seed.SecretName}
 	if err := tv.content.fetch(ctx, tv.task.Task.ID, f); err != nil {

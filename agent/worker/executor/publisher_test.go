@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 )
 
 // TestPublisher: the engine reports the container that has a port of the host.
@@ -32,7 +32,7 @@ func TestPublisher(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	e, err := docker.New(docker.Config{
+	e, err := executor.New(executor.Config{
 		Client:   api,
 		NodeID:   "n",
 		SwarmID:  "s",

@@ -21,9 +21,9 @@ import (
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/client"
 
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
@@ -114,7 +114,7 @@ func TestPullWithCredentials(t *testing.T) {
 		{"wrong", "image " + name + ": not on this node and cannot be pulled: "},
 		{registryPassword, ""},
 	} {
-		at := tasktest.NewTask("/hello")
+		at := workertest.NewTask("/hello")
 		at.Spec.ContainerSpec.Image = name
 		if tt.password != "" {
 			auth := registry.AuthConfig{Username: "me", Password: tt.password}
@@ -148,13 +148,13 @@ type otherNodes struct {
 	copy    func() error
 }
 
-func (o *otherNodes) Find(context.Context, string) (image.Image, error) {
-	return image.Image{ID: o.id, Local: len(o.digests) == 0, Digests: o.digests}, nil
+func (o *otherNodes) Find(context.Context, string) (imagecopy.Image, error) {
+	return imagecopy.Image{ID: o.id, Local: len(o.digests) == 0, Digests: o.digests}, nil
 }
 
 func (o *otherNodes) Copy(_ context.Context, id, _ string, _ func(string)) (string, error) {
 	if id != o.id {
-		return "", image.ErrNowhere
+		return "", imagecopy.ErrNowhere
 	}
 	o.copies <- struct{}{}
 	return id, o.copy()
@@ -166,7 +166,7 @@ func TestOneCopyForAllTasks(t *testing.T) {
 	api := engine(t)
 	name := "meshswarm-test/copied:" + strings.ToLower(t.Name())
 	t.Cleanup(func() { _, _ = api.ImageRemove(context.Background(), name, dockerimage.RemoveOptions{}) })
-	have, err := api.ImageInspect(t.Context(), tasktest.Image)
+	have, err := api.ImageInspect(t.Context(), workertest.Image)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,12 +174,12 @@ func TestOneCopyForAllTasks(t *testing.T) {
 	arrive := make(chan struct{})
 	others := &otherNodes{id: have.ID, copies: make(chan struct{}, tasks), copy: func() error {
 		<-arrive
-		return api.ImageTag(context.Background(), tasktest.Image, name)
+		return api.ImageTag(context.Background(), workertest.Image, name)
 	}}
-	e := newNode(t, api, func(c *docker.Config) { c.Images = others }).life(t)
+	e := newNode(t, api, func(c *executor.Config) { c.Images = others }).life(t)
 	done := make(chan error, tasks)
 	for range tasks {
-		at := tasktest.NewTask("run")
+		at := workertest.NewTask("run")
 		at.Spec.ContainerSpec.Image = name
 		c, err := e.Controller(at)
 		if err != nil {
@@ -209,15 +209,15 @@ func TestOneCopyForAllTasks(t *testing.T) {
 func TestCopyWhatCannotBePulled(t *testing.T) {
 	t.Parallel()
 	api := engine(t)
-	have, err := api.ImageInspect(t.Context(), tasktest.Image)
+	have, err := api.ImageInspect(t.Context(), workertest.Image)
 	if err != nil {
 		t.Fatal(err)
 	}
 	const repository = "127.0.0.1:1/meshswarm-test/pinned" // no registry listens there
 	digest := digestOf([]byte(t.Name()))
 	others := &otherNodes{id: have.ID, digests: []string{repository + "@" + digest}, copies: make(chan struct{}, 4)}
-	others.copy = func() error { return image.Tag(context.Background(), api, have.ID, others.name) }
-	e := newNode(t, api, func(c *docker.Config) { c.Images = others }).life(t)
+	others.copy = func() error { return imagecopy.Tag(context.Background(), api, have.ID, others.name) }
+	e := newNode(t, api, func(c *executor.Config) { c.Images = others }).life(t)
 	t.Cleanup(func() {
 		for _, name := range []string{repository + ":1", "meshswarm/copy:" + strings.TrimPrefix(digest, "sha256:")} {
 			_, _ = api.ImageRemove(context.Background(), name, dockerimage.RemoveOptions{})
@@ -225,7 +225,7 @@ func TestCopyWhatCannotBePulled(t *testing.T) {
 	})
 	for i, name := range []string{repository + ":1@" + digest, repository + "@" + digest, repository + ":1"} {
 		others.name = name
-		at := tasktest.NewTask("run")
+		at := workertest.NewTask("run")
 		at.Spec.ContainerSpec.Image = name
 		c, err := e.Controller(at)
 		if err != nil {
@@ -255,7 +255,7 @@ func (s silentRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestCopyWhileRegistryIsSilent(t *testing.T) {
 	t.Parallel()
 	api := engine(t)
-	have, err := api.ImageInspect(t.Context(), tasktest.Image)
+	have, err := api.ImageInspect(t.Context(), workertest.Image)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,9 +274,9 @@ func TestCopyWhileRegistryIsSilent(t *testing.T) {
 		digests: []string{"127.0.0.1:1/meshswarm-test/silent@" + digestOf([]byte(t.Name()))},
 		copies:  make(chan struct{}, 1),
 	}
-	others.copy = func() error { return image.Tag(context.Background(), api, have.ID, name) }
-	e := newNode(t, deaf, func(c *docker.Config) { c.Images = others }).life(t)
-	at := tasktest.NewTask("run")
+	others.copy = func() error { return imagecopy.Tag(context.Background(), api, have.ID, name) }
+	e := newNode(t, deaf, func(c *executor.Config) { c.Images = others }).life(t)
+	at := workertest.NewTask("run")
 	at.Spec.ContainerSpec.Image = name
 	c, err := e.Controller(at)
 	if err != nil {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // TestReleasedLabels: containers and volumes of tasks get the labels by which tools and later versions find them.
@@ -30,8 +29,8 @@ func TestReleasedLabels(t *testing.T) {
 		if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
 			t.Errorf("%s %s: %v", r.Method, r.URL, err)
 		}
-		if o.Labels[stackvolume.LabelVolumeID] != "" { // it is random
-			o.Labels[stackvolume.LabelVolumeID] = "VOLUME-ID"
+		if o.Labels[state.LabelVolumeID] != "" { // it is random
+			o.Labels[state.LabelVolumeID] = "VOLUME-ID"
 		}
 		add("volume", o.Labels)
 		_, _ = w.Write([]byte("{}"))

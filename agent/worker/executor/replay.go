@@ -9,8 +9,8 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	stackvolume "github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A database replays its log when it starts on a volume from a snapshot. That can take any time, and begins again if
@@ -55,10 +55,10 @@ func (c *controller) mayReplay(ctx context.Context, found *container.InspectResp
 		}
 		v, err := c.engine.api.VolumeInspect(ctx, m.Name)
 		if err != nil {
-			return false, task.Temporary(wrap("inspect volume "+m.Name, err))
+			return false, worker.Temporary(wrap("inspect volume "+m.Name, err))
 		}
 		created := createdAt(&v)
-		if v.Labels[stackvolume.LabelFilled] != "" && created.After(healthy) && time.Since(created) < maxReplay {
+		if v.Labels[state.LabelFilled] != "" && created.After(healthy) && time.Since(created) < maxReplay {
 			return true, nil
 		}
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 )
 
 // starvedEngine answers like Docker on a node that is starved at first. The checks of its containers fail at first,
@@ -148,7 +147,7 @@ func TestSlowReplayIsNotStopped(t *testing.T) {
 	check := container.HealthConfig{Interval: 100 * time.Second, StartPeriod: time.Minute}
 	slowStart := map[string]string{state.LabelHabits: string(state.HabitSlowStart)}
 	const almostDay = maxReplay - 890*time.Second
-	restored := volume.Volume{Labels: map[string]string{stackvolume.LabelFilled: "token"}}
+	restored := volume.Volume{Labels: map[string]string{state.LabelFilled: "token"}}
 	for name, c := range map[string]struct {
 		engine starvedEngine
 		age    time.Duration // of the volume

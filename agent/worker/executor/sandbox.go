@@ -19,9 +19,9 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
@@ -96,7 +96,7 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 	if err != nil {
 		return err
 	}
-	if sb.joined == nil && ipv6only.IsIPv6Only() { // a container that is joined has the engine's routes
+	if sb.joined == nil && ipaddr.IsIPv6Only() { // a container that is joined has the engine's routes
 		addOutgoingIPv6(devices, spec.Sysctls)
 	}
 	dir := sb.dirs.of(sb.id)
@@ -132,7 +132,7 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 		}
 		err = sb.run(ctx, image, spec, s, tun)
 	}
-	if err != nil && tun && !errors.Is(err, task.ErrTemporary) {
+	if err != nil && tun && !errors.Is(err, worker.ErrTemporary) {
 		sb.log.Debug("sandbox does not start with a TUN device, trying without", "err", err)
 		err = sb.run(ctx, image, spec, s, false)
 	}
@@ -184,7 +184,7 @@ func (sb *taskSandbox) run(
 	}
 	if err := sb.engine.api.ContainerStart(ctx, made.ID, container.StartOptions{}); err != nil {
 		err = wrap("start sandbox", err)
-		if errors.Is(err, task.ErrTemporary) {
+		if errors.Is(err, worker.ErrTemporary) {
 			return err
 		}
 		removeErr := sb.containers.remove(ctx, made.ID)
@@ -334,7 +334,7 @@ func (sb *taskSandbox) devices() ([]sandbox.DeviceSpec, error) {
 		}
 		n, ok := sb.network.find(a.NetworkID)
 		if !ok {
-			return nil, task.Temporary(reason.Errorf("network %s is not known to this node yet", a.NetworkID))
+			return nil, worker.Temporary(reason.Errorf("network %s is not known to this node yet", a.NetworkID))
 		}
 		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: cmp.Or(n.MTU, sb.network.mtu)}
 		d.Gateways = gateways(a.Addresses, n.Gateways)

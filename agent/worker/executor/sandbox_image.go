@@ -19,7 +19,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
 
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 )
 
 // SandboxRepository is the name of the sandbox image; its tag is the hash of the executable in it.
@@ -140,7 +140,7 @@ func (s *sandboxImage) load(ctx context.Context) error {
 		return err
 	}
 	defer resp.Body.Close()
-	return image.ReadMessages(resp.Body, nil)
+	return imagecopy.ReadMessages(resp.Body, nil)
 }
 
 func (s *sandboxImage) write(w io.Writer) error {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 )
 
@@ -21,11 +21,11 @@ func addOutgoingIPv6(devices []sandbox.DeviceSpec, sysctls map[string]string) {
 		d := &devices[i]
 		hasIPv6 := slices.ContainsFunc(d.Addrs, func(p netip.Prefix) bool { return p.Addr().Is6() })
 		hasDefaultRoute := d.Default && len(d.Gateways) > 0
-		if !hasDefaultRoute || hasIPv6 || d.MTU < ipv6only.MinIPv6MTU {
+		if !hasDefaultRoute || hasIPv6 || d.MTU < ipaddr.MinIPv6MTU {
 			continue
 		}
 		// The addresses belong to the assignment, so they are copied.
-		d.Addrs = append(slices.Clone(d.Addrs), ipv6only.TaskPrefix(d.Addrs[0]))
-		d.Gateways = append(d.Gateways, ipv6only.TaskAddr(d.Gateways[0]))
+		d.Addrs = append(slices.Clone(d.Addrs), ipaddr.TaskPrefix(d.Addrs[0]))
+		d.Gateways = append(d.Gateways, ipaddr.TaskAddr(d.Gateways[0]))
 	}
 }

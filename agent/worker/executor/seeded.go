@@ -16,8 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -116,7 +115,7 @@ func (tv *taskVolumes) keepLeftovers(c *seed.Version, list func() (seed.Files, e
 		return nil, nil
 	}
 	files, err := list()
-	if err != nil || !checkout.NewMerge(record.Contents(nil), files).KeepsFiles() {
+	if err != nil || !projectfiles.NewMerge(record.Contents(nil), files).KeepsFiles() {
 		return nil, err
 	}
 	c.Changed = true
@@ -145,7 +144,7 @@ func (tv *taskVolumes) listSeed(ctx context.Context, files *swarm.SecretReferenc
 		return nil, err
 	}
 	defer archive.Close()
-	list, err := checkout.Read(archive)
+	list, err := projectfiles.Read(archive)
 	for name, entry := range list {
 		entry.Modified = 0 // unknown until the file is written
 		list[name] = entry
@@ -253,7 +252,7 @@ func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSp
 		return nil
 	}
 	for i, m := range slices.Clone(spec.Mounts) {
-		if !enginegap.CanBindSubpath(m) {
+		if !state.CanBindSubpath(m) {
 			continue
 		}
 		v, err := tv.engine.api.VolumeInspect(ctx, m.Source)
@@ -271,7 +270,7 @@ func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSp
 
 // checkBindable refuses to bind a file that is a link, because the engine would follow that on the node.
 func (tv *taskVolumes) checkBindable(ctx context.Context, c *seed.Version, m mount.Mount) error {
-	if tv.engine.hasSubpaths() || !enginegap.CanBindSubpath(m) {
+	if tv.engine.hasSubpaths() || !state.CanBindSubpath(m) {
 		return nil
 	}
 	return tv.helpers.withVolume(ctx, c.Volume, func(id string) error {

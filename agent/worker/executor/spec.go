@@ -19,7 +19,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/logs/tasklog"
 	"github.com/meshswarm/meshswarm/engine/binds"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -119,7 +118,7 @@ func (c *controller) checkEngine(spec *swarm.ContainerSpec, info Engine) error {
 
 // checkGaps rejects what the engine would silently ignore. The scheduler avoids such nodes, if it knows.
 func (c *controller) checkGaps(s *swarm.ContainerSpec, info Engine) error {
-	for _, gap := range enginegap.OptionsNeeded(s) {
+	for _, gap := range state.OptionsNeeded(s) {
 		if slices.Contains(c.engine.gaps(info), gap) {
 			return reason.Errorf("this node's engine does not support %s: use %s", gap.Option(), gap.Engines())
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sys/unix"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -21,7 +21,7 @@ import (
 // statusAge is how long a cached container status stays valid.
 const statusAge = 100 * time.Millisecond
 
-// Status implements task.Controller.
+// Status implements worker.Controller.
 func (c *controller) Status(ctx context.Context) (*swarm.ContainerStatus, error) {
 	if st, ok := c.status.take(); ok {
 		return &st, nil
@@ -135,8 +135,8 @@ func isLostRecord(own *container.State, sb *container.InspectResponse) bool {
 	return own.Status == container.StateCreated || own.ExitCode == killed
 }
 
-// interruption returns task.ErrRebooted or task.ErrInterrupted if a container was stopped with its machine or engine,
-// and otherwise nil. sb is its sandbox, or nil. watched is controller.watched.
+// interruption returns worker.ErrRebooted or worker.ErrInterrupted if a container was stopped with its machine or
+// engine, and otherwise nil. sb is its sandbox, or nil. watched is controller.watched.
 func interruption(own *container.State, sb *container.InspectResponse, watched bool, boot time.Time) error {
 	if sb == nil || sb.State.Running || sb.State.OOMKilled {
 		return nil
@@ -153,9 +153,9 @@ func interruption(own *container.State, sb *container.InspectResponse, watched b
 		return nil // the task had ended before
 	}
 	if start := timeOf(sb.State.StartedAt); !start.IsZero() && start.Before(boot) {
-		return task.ErrRebooted
+		return worker.ErrRebooted
 	}
-	return task.ErrInterrupted
+	return worker.ErrInterrupted
 }
 
 // timeOf reads a time of an engine; zero if there is none.
@@ -173,8 +173,9 @@ func bootTime() time.Time {
 	return time.Now().Add(-time.Duration(up.Nano()))
 }
 
-// interrupted inspects the sandbox, and returns task.ErrRebooted or task.ErrInterrupted if the task was stopped with
-// its machine or engine. Any other error comes from the inspection. own is the container's state, or nil if it is gone.
+// interrupted inspects the sandbox, and returns worker.ErrRebooted or worker.ErrInterrupted if the task was stopped
+// with its machine or engine. Any other error comes from the inspection. own is the container's state, or nil if it is
+// gone.
 func (c *controller) interrupted(ctx context.Context, own *container.State) error {
 	sb, err := c.sandbox.inspect(ctx)
 	if err != nil {
@@ -183,7 +184,7 @@ func (c *controller) interrupted(ctx context.Context, own *container.State) erro
 	}
 	isInherited := !c.watched && !c.sandbox.attached
 	if isInherited && isLostRecord(own, sb) {
-		return task.ErrInterrupted
+		return worker.ErrInterrupted
 	}
 	if own == nil {
 		return nil

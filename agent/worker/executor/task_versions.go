@@ -13,10 +13,10 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -25,7 +25,7 @@ import (
 
 // errOtherVersion means that a container mounts a version that is no longer the right one, and has to be created again.
 // Usually the old task has written to another version while it stopped.
-var errOtherVersion = task.Temporary(reason.Errorf("a task has changed another copy of its volume"))
+var errOtherVersion = worker.Temporary(reason.Errorf("a task has changed another copy of its volume"))
 
 // killedCode is the exit code of a container that has not stopped in time.
 const killedCode = 137
@@ -150,14 +150,14 @@ func (s starter) release(files *swarm.SecretReference) seed.Release {
 
 // awaitOldTasks returns a temporary error that asks the leader to stop the older tasks that are in the way.
 func awaitOldTasks(format string, args ...any) error {
-	return task.Temporary(oldTasksError{reason.Errorf(format, args...)})
+	return worker.Temporary(oldTasksError{reason.Errorf(format, args...)})
 }
 
 type oldTasksError struct{ error }
 
 func (e oldTasksError) Unwrap() error { return e.error }
 
-func (oldTasksError) Is(target error) bool { return target == task.ErrOldTasksRun }
+func (oldTasksError) Is(target error) bool { return target == worker.ErrOldTasksRun }
 
 // refresh merges the task's seed into a version if the version has another seed, or its files need another owner.
 func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Version) error {
@@ -291,7 +291,7 @@ const redisPort = 6379
 func servesClients(t *state.AssignedTask) bool {
 	ports := state.PublishedTCP(t.EndpointSpec)
 	isRedis := slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.TargetPort == redisPort })
-	isDatabase := isRedis || database.IsServer(t.Spec.ContainerSpec.Image)
+	isDatabase := isRedis || dbimage.IsServer(t.Spec.ContainerSpec.Image)
 	return t.ServiceLabels[state.LabelWeb] != "" || (len(ports) > 0 && !isDatabase)
 }
 

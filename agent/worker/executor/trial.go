@@ -18,8 +18,8 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/agent/backup/scratch"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
-	image "github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -41,7 +41,7 @@ type trial struct {
 }
 
 // PrepareTrial implements scratch.Config.Prepare: it fetches the database's image, and creates nothing.
-func (e Helpers) PrepareTrial(ctx context.Context, d rehearsal.Database) (scratch.Container, error) {
+func (e Helpers) PrepareTrial(ctx context.Context, d verify.Database) (scratch.Container, error) {
 	t := d.Task
 	t.Task.ID = state.NewID()
 	t.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: network.NetworkNone}}
@@ -66,7 +66,7 @@ func (e Helpers) PrepareTrial(ctx context.Context, d rehearsal.Database) (scratc
 	if slices.ContainsFunc(d.Mounts, hasSubpath) && !e.engine.hasSubpaths() {
 		return nil, errors.New("it mounts a subpath of a volume, which needs an engine with API 1.45")
 	}
-	c.image, err = c.images.fetch(ctx, image.Name(spec.Image), t.RegistryAuth)
+	c.image, err = c.images.fetch(ctx, imagecopy.Name(spec.Image), t.RegistryAuth)
 	return &trial{c: c, spec: spec}, err
 }
 

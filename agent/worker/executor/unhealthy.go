@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -63,6 +63,6 @@ func (c *controller) spare(ctx context.Context, found *container.InspectResponse
 	if !c.slow {
 		c.slow = true
 		message := reason.Sprintf("%s%s; %s", state.NotHealthyYet, failedCheck(found.State), why)
-		task.ProgressMessage(ctx, message.As(reason.NotHealthyYet))
+		worker.ProgressMessage(ctx, message.As(reason.NotHealthyYet))
 	}
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -171,7 +171,7 @@ type pathSummary struct {
 func (tv *taskVolumes) imagePath(ctx context.Context, at string) imagePath {
 	list := func() (seed.Files, error) {
 		files, err := tv.listImage(ctx, at)
-		if ctx.Err() != nil || errors.Is(err, task.ErrTemporary) {
+		if ctx.Err() != nil || errors.Is(err, worker.ErrTemporary) {
 			return nil, cmp.Or(err, context.Cause(ctx))
 		}
 		if err != nil {
@@ -203,7 +203,7 @@ func (tv *taskVolumes) listImage(ctx context.Context, at string) (files seed.Fil
 	}
 	archive, _, err := tv.engine.api.CopyFromContainer(ctx, made.ID, at+"/.")
 	if err == nil {
-		files, err = checkout.Read(archive)
+		files, err = projectfiles.Read(archive)
 		archive.Close()
 	} else if cerrdefs.IsNotFound(err) {
 		err = nil
@@ -224,7 +224,7 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 		}
 		user, err := c.containers.runningWriter(ctx, m.Name)
 		if err != nil {
-			return task.Temporary(err)
+			return worker.Temporary(err)
 		}
 		if user != "" {
 			return awaitOldTasks("waits to be the only writer of %s: volume %s is in use by %s",

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/agent/logs/tasklog"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -32,7 +32,7 @@ func (c *controller) adoptStopped(ctx context.Context) error {
 	if found == nil || found.Config.Labels[tasklog.Label] != "" {
 		return err
 	}
-	if err := c.adoptUnnamed(ctx, found); errors.Is(err, task.ErrTemporary) {
+	if err := c.adoptUnnamed(ctx, found); errors.Is(err, worker.ErrTemporary) {
 		return err // this is the last chance, so the node tries again
 	}
 	return context.Cause(ctx)

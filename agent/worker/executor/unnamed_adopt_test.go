@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/agent/logs/tasklog"
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -38,8 +38,8 @@ func TestStoppedTaskOf04IsAdopted(t *testing.T) {
 	assigned.ServiceLabels = s.labels
 	resumed, err := s.e.Controller(assigned)
 	s.must(err)
-	if err := resumed.Wait(ctx); !errors.Is(err, task.ErrInterrupted) {
-		t.Errorf("the task has ended with %v, want %v", err, task.ErrInterrupted)
+	if err := resumed.Wait(ctx); !errors.Is(err, worker.ErrInterrupted) {
+		t.Errorf("the task has ended with %v, want %v", err, worker.ErrInterrupted)
 	}
 	s.must(errors.Join(resumed.Shutdown(ctx), resumed.Remove(ctx)))
 

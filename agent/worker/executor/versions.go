@@ -18,10 +18,9 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -160,7 +159,7 @@ func (vv *volumeVersions) create(
 	c.Labels[labelVersion] = randomSuffix()
 	vv.owner.labelVolume(c.Labels)
 	if sibling := inv.of(c.Of).Current(); sibling != nil && inv.volume(sibling.Volume) != nil {
-		c.Labels[stackvolume.LabelVolumeID] = inv.volume(sibling.Volume).Labels[stackvolume.LabelVolumeID] // they are one volume
+		c.Labels[state.LabelVolumeID] = inv.volume(sibling.Volume).Labels[state.LabelVolumeID] // they are one volume
 	}
 	if err := vv.records.SaveRecord(c, seed.Record{Files: files}); err != nil {
 		return err
@@ -175,7 +174,7 @@ func (vv *volumeVersions) create(
 		return wrap("create volume "+c.Volume, err)
 	}
 	if v.Labels[labelVersion] != c.Labels[labelVersion] {
-		return task.Temporary(reason.Errorf("something else has just created volume %s", c.Volume))
+		return worker.Temporary(reason.Errorf("something else has just created volume %s", c.Volume))
 	}
 	inv.volumes = append(inv.volumes, &v)
 	inv.add(c)

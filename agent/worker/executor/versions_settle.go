@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 )
 
@@ -109,7 +109,7 @@ func (vv *volumeVersions) examine(ctx context.Context, inv *inventory, c *seed.V
 	isKept := c.Of.Name == ""
 	comparison.OnlyFiles = isKept // an entry script that fails may leave empty directories, which are no data
 	changes, err := vv.changesIn(ctx, inv, c, comparison)
-	if ctx.Err() != nil || errors.Is(err, task.ErrTemporary) {
+	if ctx.Err() != nil || errors.Is(err, worker.ErrTemporary) {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	if err != nil {

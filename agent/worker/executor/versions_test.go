@@ -20,13 +20,13 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func dirEntry(name string) tar.Header {
@@ -40,7 +40,7 @@ func fileEntry(name, content string) tar.Header {
 // stage is a node with one service. The ID of a seed is a list of NAME=CONTENT.
 type stage struct {
 	*testing.T
-	e       *docker.Executor
+	e       *executor.Executor
 	n       *node
 	service string
 	labels  map[string]string
@@ -48,7 +48,7 @@ type stage struct {
 
 func newStage(t *testing.T, labels map[string]string) *stage {
 	t.Parallel()
-	n := newNode(t, engine(t), func(c *docker.Config) {
+	n := newNode(t, engine(t), func(c *executor.Config) {
 		ownHost(c)
 		c.Content = func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, bool, error) {
 			entries := []tar.Header{dirEntry(".")}
@@ -56,11 +56,11 @@ func newStage(t *testing.T, labels map[string]string) *stage {
 				name, content, _ := strings.Cut(file, "=")
 				entries = append(entries, fileEntry(name, content))
 				if name == "untracked" {
-					checkout.Mark(&entries[0], checkout.Marks{Origin: checkout.Tracked})
-					checkout.Mark(&entries[len(entries)-1], checkout.Marks{Origin: checkout.Untracked})
+					projectfiles.Mark(&entries[0], projectfiles.Marks{Origin: projectfiles.Tracked})
+					projectfiles.Mark(&entries[len(entries)-1], projectfiles.Marks{Origin: projectfiles.Untracked})
 				} else if name == "incomplete" {
-					terms := checkout.Terms{Incomplete: true}
-					checkout.Mark(&entries[0], checkout.Marks{Origin: checkout.Tracked, Terms: terms})
+					terms := projectfiles.Terms{Incomplete: true}
+					projectfiles.Mark(&entries[0], projectfiles.Marks{Origin: projectfiles.Tracked, Terms: terms})
 				}
 			}
 			var archive bytes.Buffer
@@ -97,14 +97,14 @@ func (s *stage) engineVolumes(ctx context.Context) (names []string) {
 
 // actor is a prepared task.
 type actor struct {
-	task.Controller
+	worker.Controller
 	s  *stage
 	id string
 }
 
 func (s *stage) prepare(change func(*state.AssignedTask), args ...string) *actor {
 	s.Helper()
-	at := tasktest.NewTask(args...)
+	at := workertest.NewTask(args...)
 	at.Task.ServiceName, at.ServiceLabels = s.service, maps.Clone(s.labels)
 	change(&at)
 	c, err := s.e.Controller(at)
@@ -217,7 +217,7 @@ func TestSeededVolume(t *testing.T) {
 	s.expectVolume(false)
 	third := s.prepare(s.seeded("code=3 conf=3", ""), "run")
 	third.expectStartFirst(false)
-	if err := third.Start(t.Context()); !errors.Is(err, task.ErrOldTasksRun) {
+	if err := third.Start(t.Context()); !errors.Is(err, worker.ErrOldTasksRun) {
 		t.Fatalf("beside the old task: %v", err)
 	}
 	second.do("expect", "/app/code", "2")
@@ -280,15 +280,15 @@ func TestLeftoverStaysInUnchangedVolume(t *testing.T) {
 
 func TestFilesWaitForOtherServices(t *testing.T) {
 	s := newStage(t, nil)
-	worker := func(at *state.AssignedTask) {
+	asWorker := func(at *state.AssignedTask) {
 		s.seeded("code=1", "")(at)
 		at.Task.ServiceName += "-worker"
 	}
 	s.start(s.seeded("code=1", ""), "run").stop()
-	old := s.start(worker, "run")
+	old := s.start(asWorker, "run")
 	old.do("write", "/app/upload", "picture")
 	next := s.prepare(s.seeded("code=2", ""), "run")
-	if err := next.Start(t.Context()); !errors.Is(err, task.ErrOldTasksRun) {
+	if err := next.Start(t.Context()); !errors.Is(err, worker.ErrOldTasksRun) {
 		t.Fatalf("beside the other service's task: %v", err)
 	}
 	old.do("expect", "/app/code", "1")
@@ -298,7 +298,7 @@ func TestFilesWaitForOtherServices(t *testing.T) {
 	next.stop()
 
 	restarted := s.start(func(at *state.AssignedTask) {
-		worker(at)
+		asWorker(at)
 		at.Spec.ForceUpdate++
 	}, "run")
 	restarted.do("expect", "/app/code", "1")
@@ -336,7 +336,7 @@ func TestWriteOnTheWayOut(t *testing.T) {
 var volumeImages = map[string]*sync.Once{"1": {}, "2": {}}
 
 func (s *stage) image(version, target string) func(*state.AssignedTask) {
-	name := tasktest.Image + "-files" + version
+	name := workertest.Image + "-files" + version
 	volumeImages[version].Do(func() {
 		s.must(importImage(context.Background(), s.n.api, name, []tar.Header{
 			dirEntry("www"), fileEntry("www/index", version), dirEntry("data"), dirEntry("data/uploads"),

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -33,7 +33,7 @@ func (c *controller) checkWriters(ctx context.Context, spec *swarm.ContainerSpec
 	defer cancel()
 	running, err := c.engine.api.ContainerList(ctx, container.ListOptions{}) // with those that are paused or restarting
 	if err != nil {
-		return task.Temporary(wrap("list containers", err))
+		return worker.Temporary(wrap("list containers", err))
 	}
 	for _, other := range running {
 		owner, remedy := orchestratorOf(other.Labels, c.nodeName())
@@ -43,7 +43,7 @@ func (c *controller) checkWriters(ctx context.Context, spec *swarm.ContainerSpec
 		if owner == "" || i < 0 {
 			continue
 		}
-		return task.Temporary(reason.Errorf("waits because container %s of %s writes to volume %s: run %s, or mount "+
+		return worker.Temporary(reason.Errorf("waits because container %s of %s writes to volume %s: run %s, or mount "+
 			"the volume read-only", reason.Private(nameOf(other)), reason.Private(owner), other.Mounts[i].Name,
 			reason.Private(remedy)))
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -39,14 +39,14 @@ func TestOtherWriters(t *testing.T) {
 				_ = n.api.VolumeRemove(context.Background(), other+"-1", true)
 			})
 			_, err := n.api.ContainerCreate(ctx,
-				&container.Config{Image: tasktest.Image, Cmd: []string{"run"}, Labels: tc.labels},
+				&container.Config{Image: workertest.Image, Cmd: []string{"run"}, Labels: tc.labels},
 				&container.HostConfig{NetworkMode: "none", Mounts: []mount.Mount{
 					{Type: mount.TypeVolume, Source: other + "-1", Target: "/data", ReadOnly: tc.otherReads},
 				}}, nil, nil, other)
 			if err := errors.Join(err, n.api.ContainerStart(ctx, other, container.StartOptions{})); err != nil {
 				t.Fatal(err)
 			}
-			at := tasktest.NewTask("run")
+			at := workertest.NewTask("run")
 			at.Spec.ContainerSpec.Mounts = []mount.Mount{
 				{Type: mount.TypeVolume, Source: other + "-{{.Task.Slot}}", Target: "/data", ReadOnly: tc.taskReads},
 			}
@@ -57,7 +57,7 @@ func TestOtherWriters(t *testing.T) {
 				}
 				t.Cleanup(func() { _ = c.Remove(context.Background()) })
 				for step, err := range map[string]error{"Prepare": c.Prepare(ctx), "Permit": e.Permit(ctx, at)} {
-					if !errors.Is(err, task.ErrTemporary) || !strings.Contains(err.Error(), "container "+other+" ") ||
+					if !errors.Is(err, worker.ErrTemporary) || !strings.Contains(err.Error(), "container "+other+" ") ||
 						!strings.Contains(err.Error(), tc.remedy) {
 						t.Errorf("%s beside the other writer: %v", step, err)
 					}

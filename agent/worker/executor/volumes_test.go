@@ -11,8 +11,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
 
-	docker "github.com/meshswarm/meshswarm/agent/worker/executor"
-	tasktest "github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,7 +21,7 @@ import (
 func TestMissingDirectories(t *testing.T) {
 	t.Parallel()
 	e, dir := newNode(t, engine(t), nil).life(t), t.TempDir()
-	at := tasktest.NewTask("print", "/proc/mounts")
+	at := workertest.NewTask("print", "/proc/mounts")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{
 		{
 			Type:        mount.TypeBind,
@@ -36,7 +36,7 @@ func TestMissingDirectories(t *testing.T) {
 	if is, err := os.Stat(dir + "/new/dir"); err != nil || !is.IsDir() {
 		t.Errorf("the directory was not made: %v, %v", is, err)
 	}
-	at = tasktest.NewTask("print", "/proc/mounts")
+	at = workertest.NewTask("print", "/proc/mounts")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir + "/missing", Target: "/in"}}
 	c, err := e.Controller(at)
 	if err != nil {
@@ -52,13 +52,13 @@ func TestMissingDirectories(t *testing.T) {
 func TestVolumes(t *testing.T) {
 	t.Parallel()
 	var changed atomic.Bool
-	n := newNode(t, engine(t), func(c *docker.Config) { c.VolumesChanged = func() { changed.Store(true) } })
+	n := newNode(t, engine(t), func(c *executor.Config) { c.VolumesChanged = func() { changed.Store(true) } })
 	e := n.life(t)
 	name := "meshswarm-test-" + state.NewID()
 	for _, v := range []string{name + "-1", name + "-disk"} {
 		t.Cleanup(func() { _ = n.api.VolumeRemove(context.Background(), v, true) })
 	}
-	at := tasktest.NewTask("print", "/proc/mounts")
+	at := workertest.NewTask("print", "/proc/mounts")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{
 		{
 			Type:          mount.TypeVolume,
@@ -137,15 +137,15 @@ func TestVolumes(t *testing.T) {
 }
 
 // dataVolumes leaves out the volumes of other tests, which every node on the engine reports as unclaimed.
-func dataVolumes(t *testing.T, e *docker.Executor, prefix string) ([]state.Volume, error) {
+func dataVolumes(t *testing.T, e *executor.Executor, prefix string) ([]state.Volume, error) {
 	all, err := e.DataVolumes(t.Context())
 	return slices.DeleteFunc(all, func(v state.Volume) bool {
 		return v.Slot == state.Unclaimed && !strings.HasPrefix(v.Name, prefix)
 	}), err
 }
 
-func checkOtherVolumes(t *testing.T, n *node, e *docker.Executor, name string) {
-	host2 := newNode(t, n.api, func(c *docker.Config) { c.Hostname = "host2" }).life(t)
+func checkOtherVolumes(t *testing.T, n *node, e *executor.Executor, name string) {
+	host2 := newNode(t, n.api, func(c *executor.Config) { c.Hostname = "host2" }).life(t)
 	if others, err := dataVolumes(t, host2, name); err != nil ||
 		len(others) != 0 {
 		t.Errorf("another node on the engine has %+v, %v", others, err)
@@ -164,7 +164,7 @@ func checkOtherVolumes(t *testing.T, n *node, e *docker.Executor, name string) {
 	if data, err := dataVolumes(t, e, name); err != nil || len(data) != 2 || data[1].Slot != state.Unclaimed {
 		t.Errorf("with a volume that no task uses: %+v, %v", data, err)
 	}
-	at := tasktest.NewTask("run")
+	at := workertest.NewTask("run")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: name + "-own", Target: "/own"}}
 	run(t, e, at)
 	if data, err := dataVolumes(t, e, name); err != nil || len(data) != 2 || data[1].Name != name+"-own" ||

@@ -18,7 +18,7 @@ import (
 	dockerimage "github.com/docker/docker/api/types/image"
 
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // noTag is what old engines list for an image without tags.
@@ -140,7 +140,7 @@ func (x *Exchange) onlyOfDeploys(s dockerimage.Summary) bool {
 
 // onlyInStacks reports whether an image has names, and all of them belong to stacks.
 func onlyInStacks(tags []string) bool {
-	return len(tags) > 0 && !slices.ContainsFunc(tags, func(tag string) bool { return stackimage.StackOf(tag) == "" })
+	return len(tags) > 0 && !slices.ContainsFunc(tags, func(tag string) bool { return imagename.StackOf(tag) == "" })
 }
 
 // claim adds images to the record.

@@ -12,8 +12,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 const annotationTagged = "meshswarm.tagged"
@@ -28,14 +28,14 @@ func (x *Exchange) Describe(ctx context.Context, name string) (registry.Distribu
 	}
 	d := found.descriptor(name)
 	if lostOn != "" {
-		d.Annotations[ownapi.AnnotationLost] = lostOn
+		d.Annotations[api.AnnotationLost] = lostOn
 	}
 	if found.isOffSite {
-		d.Annotations[ownapi.AnnotationOffSite] = "true"
+		d.Annotations[api.AnnotationOffSite] = "true"
 	}
 	isRecorded := found.MadeOn != "" || found.isOffSite
 	if found.Local && !found.Fetched && !isRecorded {
-		d.Annotations[ownapi.AnnotationOfEngine] = "true"
+		d.Annotations[api.AnnotationOfEngine] = "true"
 	}
 	return registry.DistributionInspect{
 		Descriptor: d,
@@ -105,7 +105,7 @@ func (x *Exchange) Provide(ctx context.Context, tag string) error {
 // stays for the services that have it.
 func (x *Exchange) withdraw(ctx context.Context, tag string) error {
 	f := x.cfg.Fetched
-	if f == nil || !stackimage.IsShared(tag) || x.recorded(tag) != nil {
+	if f == nil || !imagename.IsShared(tag) || x.recorded(tag) != nil {
 		return nil
 	}
 	own, use, err := Lookup(ctx, x.cfg.Engine, tag)
@@ -134,14 +134,14 @@ func (i Image) descriptor(name string) ocispec.Descriptor {
 		d.Digest = digest.Digest(DigestOf(digests[0]))
 	}
 	if i.Local || len(digests) == 0 {
-		d.MediaType = ownapi.MediaTypeLocal
+		d.MediaType = api.MediaTypeLocal
 	}
 	d.Annotations = map[string]string{
 		ocispec.AnnotationCreated: i.Created.Format(time.RFC3339Nano),
 		annotationTagged:          i.Tagged.Format(time.RFC3339Nano),
 	}
 	if i.Unpushed {
-		d.Annotations[ownapi.AnnotationUnpushed] = "true"
+		d.Annotations[api.AnnotationUnpushed] = "true"
 	}
 	return d
 }
@@ -149,10 +149,10 @@ func (i Image) descriptor(name string) ocispec.Descriptor {
 // Described decodes the descriptor in an answer of Describe. It sets Local, Unpushed, Created and Tagged, and for a
 // local image ID.
 func Described(d ocispec.Descriptor) (i Image) {
-	if d.MediaType == ownapi.MediaTypeLocal {
+	if d.MediaType == api.MediaTypeLocal {
 		i.ID, i.Local = d.Digest.String(), true
 	}
-	i.Unpushed = d.Annotations[ownapi.AnnotationUnpushed] != ""
+	i.Unpushed = d.Annotations[api.AnnotationUnpushed] != ""
 	i.Created, _ = time.Parse(time.RFC3339Nano, d.Annotations[ocispec.AnnotationCreated])
 	i.Tagged, _ = time.Parse(time.RFC3339Nano, d.Annotations[annotationTagged])
 	return i

@@ -1,5 +1,5 @@
-// Package imagecopy copies images between the engines of the swarm, so that no registry is needed: all nodes can run what
-// one of them has built or loaded.
+// Package imagecopy copies images between the engines of the swarm, so that no registry is needed: all nodes can run
+// what one of them has built or loaded.
 //
 // Each node serves the others at port 2379 of its mesh address. WireGuard authenticates the calling node; tasks and
 // other machines cannot reach the port. These are the requests:
@@ -43,8 +43,8 @@
 // the first save of an image is followed by a push in the background. If a push fails or is slow, the node saves.
 //
 // Not here: pulling from registries, and sharing one transfer between all tasks that wait for an image
-// (agent/worker/executor/image_fetch.go). A failed pull ends the task, and sched/backoff.go decides when the next task tries
-// again.
+// (agent/worker/executor/image_fetch.go). A failed pull ends the task, and sched/backoff.go decides when the next task
+// tries again.
 //
 //	exchange.go      the node's part in the exchange
 //	lookup.go        images of an engine

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // taskUnknownPause is how soon a node asks again while the managers do not know its new task.
@@ -120,7 +120,7 @@ func (x *Exchange) isRenamed(own offer, record *state.Image, tag string) bool {
 // isWithdrawn reports whether an image in this node's engine has a shared tag that was removed on another manager. The
 // caller has checked that no record has that tag.
 func (x *Exchange) isWithdrawn(own offer, tag string) bool {
-	if !stackimage.IsShared(tag) || DigestOf(tag) != "" {
+	if !imagename.IsShared(tag) || DigestOf(tag) != "" {
 		return false
 	}
 	record := x.recorded(own.ID)
@@ -196,7 +196,7 @@ func (x *Exchange) offers(ctx context.Context, name string) (offers []offer, sil
 
 // isExact reports whether a name can only mean the image with an ID: it has a digest, or is a tag that a deploy has
 // made from that ID.
-func isExact(name, id string) bool { return DigestOf(name) != "" || stackimage.IsUnique(name, id) }
+func isExact(name, id string) bool { return DigestOf(name) != "" || imagename.IsUnique(name, id) }
 
 func (x *Exchange) askManager(ctx context.Context, manager netip.Addr, name string) (offer, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

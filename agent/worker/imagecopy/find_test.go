@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 func minute(n int) time.Time { return time.Date(2026, 1, 1, 0, n, 0, 0, time.UTC) }
@@ -124,7 +124,7 @@ func TestDescribeImageOfEngine(t *testing.T) {
 
 	for tag, want := range map[string]bool{"built:1": true, "loaded:1": false} {
 		d, err := n[0].Describe(t.Context(), tag)
-		if got := d.Descriptor.Annotations[ownapi.AnnotationOfEngine] != ""; err != nil || got != want {
+		if got := d.Descriptor.Annotations[api.AnnotationOfEngine] != ""; err != nil || got != want {
 			t.Errorf("%s counts as made on the engine: %t, %v, want %t", tag, got, err, want)
 		}
 	}
@@ -137,7 +137,7 @@ func TestNewestOutOfReach(t *testing.T) {
 	w, n := newWorld(t, 2, 1)
 	n[0].make(t, "old", minute(1), tag)
 	id := n[1].make(t, "new", minute(2), tag)
-	unique, _ := stackimage.Unique(tag, id)
+	unique, _ := imagename.Unique(tag, id)
 	w.record("n1", state.ImageDeployBuilt, id, minute(2), tag, unique)
 	w.runs["n2 "+unique] = true
 	check := func(when, name, wantLost string, wantErr error) {
@@ -145,7 +145,7 @@ func TestNewestOutOfReach(t *testing.T) {
 		d, err := n[0].Describe(t.Context(), name)
 		isNewest := d.Descriptor.Digest.String() == id && Described(d.Descriptor).Unpushed
 		if !errors.Is(err, wantErr) || isNewest != (err == nil) ||
-			d.Descriptor.Annotations[ownapi.AnnotationLost] != wantLost {
+			d.Descriptor.Annotations[api.AnnotationLost] != wantLost {
 			t.Errorf("%s, %s: %+v, %v", when, name, d.Descriptor, err)
 		}
 	}

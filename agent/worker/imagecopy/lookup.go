@@ -12,7 +12,7 @@ import (
 	dockerimage "github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/client"
 
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // Image is an image that an engine has.
@@ -82,7 +82,7 @@ func Lookup(ctx context.Context, engine Inspector, name string) (found Image, us
 			use = i.ID
 		}
 		created, _ := time.Parse(time.RFC3339Nano, i.Created) // an image need not say it
-		local := len(digestsOf(i.RepoDigests, name)) == 0 || stackimage.IsReserved(name)
+		local := len(digestsOf(i.RepoDigests, name)) == 0 || imagename.IsReserved(name)
 		return Image{
 			ID: i.ID, Size: i.Size, Local: local, Digests: i.RepoDigests,
 			Architecture: i.Architecture, OS: i.Os, Variant: i.Variant,

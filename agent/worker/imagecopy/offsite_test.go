@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -156,7 +156,7 @@ func TestDescribeFromBackup(t *testing.T) {
 	}
 	w.stored = former[0].backUp(t, id)
 	d, err := n[0].Describe(t.Context(), "shop:1@"+id)
-	if err != nil || Described(d.Descriptor).ID != id || d.Descriptor.Annotations[ownapi.AnnotationOffSite] == "" {
+	if err != nil || Described(d.Descriptor).ID != id || d.Descriptor.Annotations[api.AnnotationOffSite] == "" {
 		t.Errorf("with a backup: %+v, %v", d.Descriptor, err)
 	}
 	if _, err := n[0].Describe(t.Context(), "shop:1"); !errors.Is(err, ErrNowhere) {

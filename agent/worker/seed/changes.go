@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Comparison finds what tasks have changed in a volume. A change of owner, mode or time does not count.
@@ -32,7 +32,7 @@ type Comparison struct {
 	PerDirectory int
 	// Offered has files that are not subject to PerDirectory, and are hashed if they have the size that it gives.
 	Offered Files
-	// Found, unless it is nil, receives the entry of each change, as in checkout.Contents.Changed.
+	// Found, unless it is nil, receives the entry of each change, as in projectfiles.Contents.Changed.
 	Found Files
 }
 
@@ -110,12 +110,12 @@ func (s *search) read(r *tar.Reader) error {
 		} else if err != nil {
 			return err
 		}
-		found, hashOf := checkout.EntryOf(h), func() (string, error) { return checkout.Hash(r) }
+		found, hashOf := projectfiles.EntryOf(h), func() (string, error) { return projectfiles.Hash(r) }
 		if h.Typeflag == tar.TypeLink { // if its first name has other content, that is a change already
-			first := s.Seeded[checkout.CleanName(h.Linkname)]
+			first := s.Seeded[projectfiles.CleanName(h.Linkname)]
 			found, hashOf = Entry{Kind: File, Size: first.Size}, func() (string, error) { return first.Hash, nil }
 		}
-		if err := s.visit(checkout.CleanName(h.Name), found, hashOf); err != nil {
+		if err := s.visit(projectfiles.CleanName(h.Name), found, hashOf); err != nil {
 			return err
 		}
 	}
@@ -207,7 +207,7 @@ func stat(root *os.Root, name string) (Entry, error) {
 		return Entry{Kind: File, Size: info.Size(), Modified: info.ModTime().Unix(), Mode: info.Mode().Perm()}, nil
 	case info.Mode()&fs.ModeSymlink != 0:
 		target, err := root.Readlink(name)
-		return checkout.LinkTo(target), err
+		return projectfiles.LinkTo(target), err
 	}
 	return Entry{}, nil
 }
@@ -225,5 +225,5 @@ func hashFile(root *os.Root, name string) (string, error) {
 	if !info.Mode().IsRegular() {
 		return "", fmt.Errorf("%s is no longer a file", name)
 	}
-	return checkout.Hash(f)
+	return projectfiles.Hash(f)
 }

@@ -4,13 +4,13 @@ import (
 	"maps"
 	"math"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Contents describes a volume with this record, in which a Comparison has found changes. An entry that an interrupted
 // update has written is no change, and neither is an offered file that a user has copied there.
-func (r Record) Contents(found Files) checkout.Contents {
-	c := checkout.Contents{Sent: Files{}, Changed: Files{}}
+func (r Record) Contents(found Files) projectfiles.Contents {
+	c := projectfiles.Contents{Sent: Files{}, Changed: Files{}}
 	maps.Copy(c.Sent, r.Files)
 	for name, e := range found {
 		c.Changed[name] = e
@@ -25,19 +25,19 @@ func (r Record) Contents(found Files) checkout.Contents {
 }
 
 // contents describes the volume in dir before the update. Only groups depend on a search for all changes.
-func (m *merge) contents(dir string) (checkout.Contents, error) {
+func (m *merge) contents(dir string) (projectfiles.Contents, error) {
 	found := Files{}
 	if m.Changed && (m.Seed.HasGroups() || m.Record.Files.HasGroups()) {
 		comparison := Comparison{Seeded: m.Record.Files, MountPoints: m.MountPoints, Limit: math.MaxInt, Found: found}
 		if _, err := comparison.InDirectory(dir); err != nil {
-			return checkout.Contents{}, err
+			return projectfiles.Contents{}, err
 		}
 	}
 	for name, e := range found {
 		if e.Kind == File && m.hasKnownSize(name, e.Size) {
 			var err error
 			if e, err = m.look(name); err != nil {
-				return checkout.Contents{}, err
+				return projectfiles.Contents{}, err
 			}
 			found[name] = e
 		}

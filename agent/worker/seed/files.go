@@ -1,19 +1,19 @@
 package seed
 
-import checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+import "github.com/meshswarm/meshswarm/state/projectfiles"
 
 // Files lists a seed or a volume, and Entry is one of its files, directories and links.
 type (
-	Files = checkout.Files
-	Entry = checkout.Entry
+	Files = projectfiles.Files
+	Entry = projectfiles.Entry
 )
 
 // The kinds of an Entry.
 const (
-	Directory = checkout.Directory
-	File      = checkout.File
-	Link      = checkout.Link
+	Directory = projectfiles.Directory
+	File      = projectfiles.File
+	Link      = projectfiles.Link
 )
 
 // top is the name of a volume's own directory.
-const top = checkout.Top
+const top = projectfiles.Top

@@ -16,13 +16,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // marks are those of a checkout that ignores out, media/* and *.log. git tracks the other files, and those that are
 // called forced, but none that is called loose.
-func marks(name string) checkout.Marks {
-	m := checkout.Marks{Origin: checkout.Ignored}
+func marks(name string) projectfiles.Marks {
+	m := projectfiles.Marks{Origin: projectfiles.Ignored}
 	switch {
 	case name == "out" || strings.HasPrefix(name, "out/"):
 		m.Group = "./out"
@@ -31,20 +31,20 @@ func marks(name string) checkout.Marks {
 	case path.Ext(name) == ".log":
 		m.Group = path.Dir(name) + "/*.log"
 	case name == "loose":
-		m.Origin = checkout.Untracked
+		m.Origin = projectfiles.Untracked
 	default:
-		m.Origin = checkout.Tracked
+		m.Origin = projectfiles.Tracked
 	}
 	if path.Base(name) == "forced" {
-		m.Origin = checkout.Tracked
+		m.Origin = projectfiles.Tracked
 	}
 	return m
 }
 
-func withTerms(terms checkout.Terms) func(string) checkout.Marks {
-	return func(name string) checkout.Marks {
+func withTerms(terms projectfiles.Terms) func(string) projectfiles.Marks {
+	return func(name string) projectfiles.Marks {
 		if name == top {
-			return checkout.Marks{Origin: checkout.Tracked, Terms: terms}
+			return projectfiles.Marks{Origin: projectfiles.Tracked, Terms: terms}
 		}
 		return marks(name)
 	}
@@ -112,13 +112,13 @@ func TestLeftoversThatNoSeedHas(t *testing.T) {
 	v.marksOf = marks
 	v.deploy(parse("a=1 loose=1 media/a=1"), -1)
 	v.become(v.read().with("up=t"))
-	v.marksOf = withTerms(checkout.Terms{Incomplete: true})
+	v.marksOf = withTerms(projectfiles.Terms{Incomplete: true})
 	v.deploy(parse("media/"), -1)
 	v.marksOf = marks
 	v.deploy(parse("media/"), -1)
 	v.expect(t, "loose=1 media/a=1 up=t")
 
-	v.marksOf = withTerms(checkout.Terms{Removed: checkout.ShortName("media/a")})
+	v.marksOf = withTerms(projectfiles.Terms{Removed: projectfiles.ShortName("media/a")})
 	v.deploy(parse("media/"), -1)
 	v.expect(t, "loose=1 media/ up=t")
 	v.become(v.read().with("media/up=t"))
@@ -200,9 +200,9 @@ func TestUpdateFollowsPlan(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		v, files := newVolume(rt, memoryDir(t)), tree{}
 		for range rapid.IntRange(1, 5).Draw(rt, "deploys") {
-			v.marksOf = withTerms(checkout.Terms{Incomplete: rapid.Bool().Draw(rt, "incomplete")})
+			v.marksOf = withTerms(projectfiles.Terms{Incomplete: rapid.Bool().Draw(rt, "incomplete")})
 			edit(rt, files, "1", "2", "")
-			want, err := checkout.Read(bytes.NewReader(files.marked(rt, v.marksOf)))
+			want, err := projectfiles.Read(bytes.NewReader(files.marked(rt, v.marksOf)))
 			must(rt, err)
 			c, record := v.records()
 			comparison := Comparison{Seeded: record.Files, Offered: record.Offered, Limit: 1000, Found: Files{}}
@@ -210,7 +210,7 @@ func TestUpdateFollowsPlan(t *testing.T) {
 			must(rt, err)
 			have := record.Contents(comparison.Found)
 			have.HoldsData = c.Changed
-			plan, before := checkout.NewMerge(have, want).Changes(), v.read()
+			plan, before := projectfiles.NewMerge(have, want).Changes(), v.read()
 			v.deploy(files, -1)
 
 			for _, name := range slices.Concat(plan.Added, plan.Replaced) {
@@ -241,7 +241,7 @@ func TestEditedFilesAreHashed(t *testing.T) {
 
 	c := Comparison{Seeded: Files{"app.js": {Kind: File, Size: 1}}, Limit: 2, Found: Files{}}
 	_, err := c.InDirectory(dir)
-	if want, _ := checkout.Hash(strings.NewReader("longer")); err != nil || c.Found["app.js"].Hash != want {
+	if want, _ := projectfiles.Hash(strings.NewReader("longer")); err != nil || c.Found["app.js"].Hash != want {
 		t.Errorf("found %+v (%v), want the hash %s", c.Found, err, want)
 	}
 }

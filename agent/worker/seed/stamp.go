@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // The Record stays on its node, but extended attributes travel with a volume's files: in moves, snapshots and exports.
@@ -103,7 +103,7 @@ func addStamped(f Files, root *os.Root, dir string) error {
 		e := Entry{Kind: File, Hash: stampedHash(root, name, stampAttribute), Size: found.Size, Mode: found.Mode}
 		if e.Hash == "" {
 			e.Hash = stampedHash(root, name, untrackedAttribute)
-			e.Origin, e.Stray = checkout.Untracked, true
+			e.Origin, e.Stray = projectfiles.Untracked, true
 		}
 		if e.Hash != "" {
 			f[name] = e

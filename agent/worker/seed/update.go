@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Record is what a node has put into a volume.
@@ -34,7 +34,7 @@ type Owner struct {
 }
 
 // Update merges a seed into a volume. It adds, replaces and removes only what no task has changed, and follows
-// checkout.Merge. Store.Begin must come first, so that a partial update can be repeated or reversed.
+// projectfiles.Merge. Store.Begin must come first, so that a partial update can be repeated or reversed.
 type Update struct {
 	// Record does not list Seed as interrupted, unless an earlier attempt was.
 	Record Record `json:"record"`
@@ -68,8 +68,8 @@ type merge struct {
 	// removed has the paths that the update itself has removed.
 	removed map[string]bool
 	// have is the volume before the update, and rules says which entries are left alone.
-	have  checkout.Contents
-	rules *checkout.Merge
+	have  projectfiles.Contents
+	rules *projectfiles.Merge
 }
 
 // Apply carries out the update in a directory. archive has the entries of Seed, each after its parent.
@@ -101,7 +101,7 @@ func (u Update) Apply(dir string, archive io.Reader) (Result, error) {
 	if m.have, err = m.contents(dir); err != nil {
 		return Result{}, fmt.Errorf("look for the files of tasks: %w", err)
 	}
-	m.rules = checkout.NewMerge(m.have, m.Seed)
+	m.rules = projectfiles.NewMerge(m.have, m.Seed)
 	if err := m.removeObsolete(); err != nil {
 		return Result{}, err
 	}
@@ -165,7 +165,7 @@ func (m *merge) removeObsolete() error {
 func (r Record) seeds() []Files { return append([]Files{r.Files, r.Offered}, r.Interrupted...) }
 
 // hasOnly reports whether no update has written another kind of entry at a path.
-func (r Record) hasOnly(name string, kind checkout.Kind) bool {
+func (r Record) hasOnly(name string, kind projectfiles.Kind) bool {
 	return !slices.ContainsFunc(r.seeds(), func(files Files) bool {
 		return files[name].Kind != "" && files[name].Kind != kind
 	})
@@ -181,8 +181,8 @@ func (m *merge) writeAll(r *tar.Reader) error {
 		} else if err != nil {
 			return err
 		}
-		name := checkout.CleanName(h.Name)
-		if wanted, listed := left[name]; !listed || wanted.Kind != checkout.EntryOf(h).Kind {
+		name := projectfiles.CleanName(h.Name)
+		if wanted, listed := left[name]; !listed || wanted.Kind != projectfiles.EntryOf(h).Kind {
 			return fmt.Errorf("the archive differs from its list at %s", name)
 		}
 		delete(left, name)

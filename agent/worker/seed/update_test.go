@@ -22,7 +22,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // tree has the content of each file, "/" for a directory, and ">TARGET" for a link.
@@ -73,13 +73,15 @@ func must(t fataler, errs ...error) {
 func (files tree) archive(t fataler) []byte { return files.marked(t, withoutOrigin) }
 
 // withoutOrigin marks an entry as in the stored seeds that have no origins.
-func withoutOrigin(name string) checkout.Marks { return checkout.Marks{NeverAdded: isIgnored(name)} }
+func withoutOrigin(name string) projectfiles.Marks {
+	return projectfiles.Marks{NeverAdded: isIgnored(name)}
+}
 
-func (files tree) marked(t fataler, marksOf func(name string) checkout.Marks) []byte {
+func (files tree) marked(t fataler, marksOf func(name string) projectfiles.Marks) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	first := &tar.Header{Typeflag: tar.TypeDir, Name: top, Mode: 0o755}
-	checkout.Mark(first, marksOf(top))
+	projectfiles.Mark(first, marksOf(top))
 	must(t, w.WriteHeader(first))
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		content := files[name]
@@ -92,7 +94,7 @@ func (files tree) marked(t fataler, marksOf func(name string) checkout.Marks) []
 		if strings.HasPrefix(name, "private") {
 			h.Mode &= 0o700
 		}
-		checkout.Mark(h, marksOf(name))
+		projectfiles.Mark(h, marksOf(name))
 		must(t, w.WriteHeader(h))
 		_, err := io.WriteString(w, content[:h.Size])
 		must(t, err)
@@ -109,7 +111,7 @@ type volume struct {
 	dir   string
 	store Store
 	// marksOf marks the entries of its seeds.
-	marksOf func(name string) checkout.Marks
+	marksOf func(name string) projectfiles.Marks
 }
 
 func newVolume(t fataler, dir string) *volume {
@@ -132,7 +134,7 @@ var errKilled = errors.New("the node was killed")
 // deploy updates the volume. With a limit that is not negative, the node is killed after that many bytes at the latest.
 func (v *volume) deploy(files tree, limit int) (conflicts []string) {
 	archive := files.marked(v.t, v.marksOf)
-	list, err := checkout.Read(bytes.NewReader(archive))
+	list, err := projectfiles.Read(bytes.NewReader(archive))
 	must(v.t, err)
 	c, record := v.records()
 	u := Update{Record: record, Seed: list, Owner: Owner{os.Getuid(), os.Getgid()}, Unused: !c.Used, Changed: c.Changed}
@@ -377,7 +379,7 @@ func memoryDir(t *testing.T) string {
 
 func TestHelper(t *testing.T) {
 	archive := parse("d/a=1").archive(t)
-	list, err := checkout.Read(bytes.NewReader(archive))
+	list, err := projectfiles.Read(bytes.NewReader(archive))
 	must(t, err)
 	apply := func(archive []byte) (string, error) {
 		h := Helper{Shared: t.TempDir(), Volume: memoryDir(t)}
@@ -403,7 +405,7 @@ func FuzzUpdate(f *testing.F) {
 	f.Add(parse("d/a=1 l=>d").archive(f))
 	f.Add(tree{"l": ">..", "l/a": "1", "../b": "1"}.archive(f))
 	f.Fuzz(func(t *testing.T, archive []byte) {
-		list, err := checkout.Read(bytes.NewReader(archive))
+		list, err := projectfiles.Read(bytes.NewReader(archive))
 		if err != nil {
 			return
 		}

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // staging is the name, in the volume's top, under which a file is written before it is put in its place.
@@ -85,7 +85,7 @@ func (m *merge) stageFile(e *Entry, content io.Reader) error {
 		return err
 	}
 	defer f.Close()
-	sum, err := checkout.Hash(io.TeeReader(content, f))
+	sum, err := projectfiles.Hash(io.TeeReader(content, f))
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -93,7 +93,7 @@ func (e *Engine) change(f func()) {
 }
 
 // Executor returns a new executor on the engine.
-func (e *Engine) Executor() task.Executor { return executor{e} }
+func (e *Engine) Executor() worker.Executor { return executor{e} }
 
 type executor struct{ e *Engine }
 
@@ -107,7 +107,7 @@ func (e *Engine) call(ctx context.Context, f func() error) error {
 	var err error
 	e.change(func() {
 		if e.away {
-			err = task.Temporary(errAway)
+			err = worker.Temporary(errAway)
 			return
 		}
 		err = f()
@@ -120,7 +120,7 @@ func (e *Engine) look(f func() error) (<-chan struct{}, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.away {
-		return e.changed, task.Temporary(errAway)
+		return e.changed, worker.Temporary(errAway)
 	}
 	return e.changed, f()
 }
@@ -137,7 +137,7 @@ func (x executor) Describe(ctx context.Context) (d swarm.NodeDescription, err er
 	return d, err
 }
 
-func (x executor) Controller(t state.AssignedTask) (task.Controller, error) {
+func (x executor) Controller(t state.AssignedTask) (worker.Controller, error) {
 	s := t.Spec.ContainerSpec
 	if s == nil {
 		return nil, errors.New("only services that run containers are supported")
@@ -251,13 +251,13 @@ func (c *controller) ended() (bool, error) {
 	case !b.running && b.code == 0:
 		return true, nil
 	case !b.running:
-		return true, &task.ExitError{Code: b.code}
+		return true, &worker.ExitError{Code: b.code}
 	case !b.sandbox:
 		b.running = false
 		return true, errors.New("sandbox died: exit code 137")
 	case b.hasCheck && !b.healthy:
 		b.running, b.code = false, 137
-		return true, &task.ExitError{Code: 137, Cause: errors.New("dockerexec: unhealthy container")}
+		return true, &worker.ExitError{Code: 137, Cause: errors.New("dockerexec: unhealthy container")}
 	}
 	return false, nil
 }
@@ -294,7 +294,7 @@ func (c *controller) Shutdown(ctx context.Context) error {
 		}
 		b.sandbox = false
 		if spec := c.t.Spec.ContainerSpec; spec != nil && spec.Labels[state.LabelPreStop] == "false" {
-			return task.ErrPreStop
+			return worker.ErrPreStop
 		}
 		return nil
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/pkg/stdcopy"
 
-	task "github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -26,7 +26,7 @@ const Image = "meshswarm-test/program:latest"
 // Subject is an executor under test.
 type Subject struct {
 	// New starts the node again on the same runtime, after the last executor has ended.
-	New func(t *testing.T) task.Executor
+	New func(t *testing.T) worker.Executor
 	// KillSandbox ends the sandbox of a task; Sicken makes a "sick" program unhealthy.
 	KillSandbox, Sicken func(t *testing.T, taskID string)
 	// SetAway makes the runtime unreachable. Optional.
@@ -71,7 +71,7 @@ func Suite(t *testing.T, s Subject) {
 }
 
 // started prepares and starts a task, and removes it at the end of the test.
-func started(t *testing.T, e task.Executor, at state.AssignedTask) task.Controller {
+func started(t *testing.T, e worker.Executor, at state.AssignedTask) worker.Controller {
 	t.Helper()
 	c := made(t, e, at)
 	must(t, "prepare", c.Prepare(t.Context()))
@@ -79,7 +79,7 @@ func started(t *testing.T, e task.Executor, at state.AssignedTask) task.Controll
 	return c
 }
 
-func made(t *testing.T, e task.Executor, at state.AssignedTask) task.Controller {
+func made(t *testing.T, e worker.Executor, at state.AssignedTask) worker.Controller {
 	t.Helper()
 	c, err := e.Controller(at)
 	must(t, "controller", err)
@@ -98,7 +98,7 @@ func must(t *testing.T, doing string, err error) {
 	}
 }
 
-func status(t *testing.T, c task.Controller) swarm.ContainerStatus {
+func status(t *testing.T, c worker.Controller) swarm.ContainerStatus {
 	t.Helper()
 	st, err := c.Status(t.Context())
 	must(t, "status", err)
@@ -153,7 +153,7 @@ func testExit(t *testing.T, s Subject) {
 	if err == nil {
 		err = c.Wait(t.Context())
 	}
-	var exit *task.ExitError
+	var exit *worker.ExitError
 	if !errors.As(err, &exit) || exit.Code != 3 || err.Error() != "task: non-zero exit (3)" {
 		t.Errorf("exit code 3: %v", err)
 	}
@@ -196,7 +196,7 @@ func testHealth(t *testing.T, s Subject) {
 	}
 }
 
-func waitFor(t *testing.T, c task.Controller) <-chan error {
+func waitFor(t *testing.T, c worker.Controller) <-chan error {
 	ended := make(chan error, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	go func() {
@@ -277,7 +277,7 @@ func testRefused(t *testing.T, s Subject) {
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("missing image: %v", err)
 	}
-	if errors.Is(err, task.ErrTemporary) {
+	if errors.Is(err, worker.ErrTemporary) {
 		t.Error("a missing image counts as an engine that is away")
 	}
 }
@@ -314,7 +314,7 @@ func testLogs(t *testing.T, s Subject) {
 }
 
 // saidHello returns "" when the task's output is that of "say hello", and otherwise the difference.
-func saidHello(t *testing.T, e task.Executor, taskID string) string {
+func saidHello(t *testing.T, e worker.Executor, taskID string) string {
 	t.Helper()
 	r, tty, err := e.Logs(t.Context(), taskID, container.LogsOptions{ShowStdout: true, Tail: "all"})
 	must(t, "logs", err)
@@ -346,7 +346,7 @@ func testAway(t *testing.T, s Subject) {
 	s.SetAway(true)
 	errs := []error{c.Wait(t.Context()), c.Prepare(t.Context()), c.Start(t.Context()), c.Shutdown(t.Context())}
 	for _, err := range errs {
-		if !errors.Is(err, task.ErrTemporary) {
+		if !errors.Is(err, worker.ErrTemporary) {
 			t.Errorf("away: %v", err)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -29,7 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/durable"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 const userTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}\t" +
@@ -73,16 +73,16 @@ type accessOptions struct {
 type publicOnly bool
 
 func (p *publicOnly) Set(value string) error {
-	if value != egresslist.Public && value != "any" {
+	if value != egress.Public && value != "any" {
 		return errors.New("write public or any; x-egress in a Compose file narrows a service further")
 	}
-	*p = value == egresslist.Public
+	*p = value == egress.Public
 	return nil
 }
 
 func (p *publicOnly) String() string {
 	if *p {
-		return egresslist.Public
+		return egress.Public
 	}
 	return ""
 }
@@ -126,7 +126,7 @@ func addCommand(p *command.Program) *cli.Command {
 				return command.UsageError(c.Command.HelpName, "%w", err)
 			}
 			if o.isConfined() { // a swarm that is too old would add the user without these limits
-				if _, err := ownapi.New(node).Level(c.Context); err != nil {
+				if _, err := api.New(node).Level(c.Context); err != nil {
 					return err
 				}
 			}
@@ -149,7 +149,7 @@ func addCommand(p *command.Program) *cli.Command {
 // complete checks the flags, and fills in what follows from them.
 func (o *accessOptions) complete(name string, hasPort bool) error {
 	if o.stacks.Len()+o.domains.Len() > 0 || o.isConfined() {
-		o.request.Role = cmp.Or(o.request.Role, ownapi.RoleDeployer)
+		o.request.Role = cmp.Or(o.request.Role, api.RoleDeployer)
 		o.request.Scope = &state.Scope{
 			Stacks: o.stacks.GetSlice(), Domains: lowerCase(o.domains.GetSlice()), RemoveVolumes: o.removeVolumes,
 			Confinement: state.Confinement{
@@ -215,7 +215,7 @@ func (o *accessOptions) grant(
 	if err := durable.MakePrivate(out); err != nil {
 		return nil, err
 	}
-	g, err := ownapi.New(node).AddUser(ctx, o.request)
+	g, err := api.New(node).AddUser(ctx, o.request)
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +283,7 @@ func listCommand(p *command.Program) *cli.Command {
 			flags.Bool(&list.Quiet, "quiet,q", "Print only the names"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			all, err := ownapi.New(node).Users(c.Context)
+			all, err := api.New(node).Users(c.Context)
 			if err != nil {
 				return err
 			}
@@ -361,13 +361,13 @@ func removeCommand(p *command.Program) *cli.Command {
 		ArgsUsage: "NAME [NAME...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			// Admins may remove themselves, and cannot ask afterwards.
-			all, err := ownapi.New(node).Users(c.Context)
+			all, err := api.New(node).Users(c.Context)
 			if err != nil {
 				return err
 			}
 			var removed []string
 			err = p.ForEachName(c.Args().Slice(), func(name string) error {
-				err := ownapi.New(node).RemoveUser(c.Context, name)
+				err := api.New(node).RemoveUser(c.Context, name)
 				if err == nil {
 					removed = append(removed, name)
 				}

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -86,7 +86,7 @@ func readAudit(
 	}
 	var failures []string
 	for _, n := range nodes {
-		entries, err := ownapi.New(node).Audit(ctx, n.id, last)
+		entries, err := api.New(node).Audit(ctx, n.id, last)
 		if err != nil && !slices.Contains(failures, p.DescribeError(err)) {
 			failures = append(failures, p.DescribeError(err))
 			fmt.Fprintf(p.Err, "the entries of %s are missing: %s\n", n.name, p.DescribeError(err))

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
@@ -19,8 +19,8 @@ type listFlags struct{ add, remove opts.ListOpts }
 
 func newListFlags() *listFlags { return &listFlags{opts.NewListOpts(nil), opts.NewListOpts(nil)} }
 
-func (l *listFlags) update() ownapi.ListUpdate {
-	return ownapi.ListUpdate{Add: l.add.GetSlice(), Remove: l.remove.GetSlice()}
+func (l *listFlags) update() api.ListUpdate {
+	return api.ListUpdate{Add: l.add.GetSlice(), Remove: l.remove.GetSlice()}
 }
 
 func lowerCase(list []string) (lower []string) {
@@ -67,7 +67,7 @@ func updateCommand(p *command.Program) *cli.Command {
 			if c.NumFlags() == 0 {
 				return command.UsageError(c.Command.HelpName, "say what to change, such as --expiry 2160h")
 			}
-			update := ownapi.AccessUpdate{
+			update := api.AccessUpdate{
 				Validity: given(c, "expiry", validity), Logs: given(c, "logs", logs), Exec: given(c, "exec", exec),
 				Stacks: stacks.update(), Constraints: constraints.update(), Force: force,
 				Memory:        given(c, "limit-memory", memory.Value()),
@@ -76,7 +76,7 @@ func updateCommand(p *command.Program) *cli.Command {
 			}
 			update.Domains.Add = lowerCase(domains.add.GetSlice())
 			update.Domains.Remove = lowerCase(domains.remove.GetSlice())
-			done, err := ownapi.New(node).UpdateUser(c.Context, c.Args().First(), update)
+			done, err := api.New(node).UpdateUser(c.Context, c.Args().First(), update)
 			if err != nil {
 				return err
 			}

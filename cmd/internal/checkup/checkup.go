@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -22,7 +22,7 @@ import (
 type Line struct {
 	// Node is the name of a node, or wholeSwarm. It is empty if only this machine was checked.
 	Node string `json:",omitempty"`
-	ownapi.Finding
+	api.Finding
 }
 
 // wholeSwarm stands in the place of a node's name. No host name has parentheses.
@@ -91,7 +91,7 @@ func report(w io.Writer, lines []Line, asJSON bool) (err error) {
 	} else {
 		err = printTable(w, lines)
 	}
-	if err == nil && slices.ContainsFunc(lines, func(l Line) bool { return l.State == ownapi.FindingBroken }) {
+	if err == nil && slices.ContainsFunc(lines, func(l Line) bool { return l.State == api.FindingBroken }) {
 		return &command.StatusError{Code: 1}
 	}
 	return err
@@ -109,7 +109,7 @@ func printTable(w io.Writer, lines []Line) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, l := range lines {
 		aboutMachine := l.Node != wholeSwarm
-		routine := l.State == ownapi.FindingOK && l.Check != checkNode
+		routine := l.State == api.FindingOK && l.Check != checkNode
 		if len(machines) > 1 && aboutMachine && routine {
 			shortened = true
 			continue
@@ -140,9 +140,9 @@ func printTable(w io.Writer, lines []Line) error {
 }
 
 // lineOf sanitizes a finding, because nodes are not trusted: texts become one line, and an unknown state is broken.
-func lineOf(node string, f ownapi.Finding) Line {
-	if f.State != ownapi.FindingOK && f.State != ownapi.FindingLimited {
-		f.State = ownapi.FindingBroken
+func lineOf(node string, f api.Finding) Line {
+	if f.State != api.FindingOK && f.State != api.FindingLimited {
+		f.State = api.FindingBroken
 	}
 	f.Check = health.OneLine(f.Check)
 	f.Found = health.OneLine(f.Found)
@@ -150,6 +150,6 @@ func lineOf(node string, f ownapi.Finding) Line {
 	return Line{health.OneLine(node), f}
 }
 
-func finding(check, state, fix, format string, args ...any) []ownapi.Finding {
-	return []ownapi.Finding{{Check: check, State: state, Found: fmt.Sprintf(format, args...), Fix: fix}}
+func finding(check, state, fix, format string, args ...any) []api.Finding {
+	return []api.Finding{{Check: check, State: state, Found: fmt.Sprintf(format, args...), Fix: fix}}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/fvbommel/sortorder"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
@@ -44,8 +44,8 @@ func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines 
 		return nil, err
 	}
 	defer node.Close()
-	own, err := ownapi.New(node).Machine(ctx)
-	if err != nil && !errors.Is(err, ownapi.ErrOldSwarm) { // doctor has to name the nodes of such a swarm
+	own, err := api.New(node).Machine(ctx)
+	if err != nil && !errors.Is(err, api.ErrOldSwarm) { // doctor has to name the nodes of such a swarm
 		return nil, err
 	}
 	first := target{self, cmp.Or(own.Hostname, self)}
@@ -60,14 +60,14 @@ func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines 
 		}
 	}
 	if len(names) == 0 {
-		var found []ownapi.Finding
+		var found []api.Finding
 		targets, found = listNodes(ctx, node, first)
 		for _, f := range found {
 			lines = append(lines, lineOf(wholeSwarm, f))
 		}
 	}
-	answers := make([][]ownapi.Finding, len(targets))
-	ports := make([][]ownapi.Finding, len(targets))
+	answers := make([][]api.Finding, len(targets))
+	ports := make([][]api.Finding, len(targets))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(atOnce)
 	fromOutside := sync.OnceValue(func() outside { return lookFromOutside(ctx, p, node) })
@@ -95,11 +95,11 @@ func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines 
 }
 
 // listNodes returns the nodes to check, and the findings about the swarm. first is the node that the command talks to.
-func listNodes(ctx context.Context, node *client.Client, first target) (all []target, found []ownapi.Finding) {
+func listNodes(ctx context.Context, node *client.Client, first target) (all []target, found []api.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	if !command.IsManager(ctx, node) {
-		return []target{first}, finding(checkOthers, ownapi.FindingLimited, "name a manager with --host",
+		return []target{first}, finding(checkOthers, api.FindingLimited, "name a manager with --host",
 			"only %s is checked, because it is not a manager", first.name)
 	}
 	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
@@ -110,11 +110,11 @@ func listNodes(ctx context.Context, node *client.Client, first target) (all []ta
 		found = CheckSwarm(nodes)
 	} else {
 		// Listing nodes needs a leader. The mesh works without one, so ask the manager for its peers instead.
-		found = finding(checkManagers, ownapi.FindingBroken, "start the other managers; if they are lost for good, "+
+		found = finding(checkManagers, api.FindingBroken, "start the other managers; if they are lost for good, "+
 			"run on "+first.name+": meshswarm swarm init --force-new-cluster", "%s", reason(err))
-		peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{})
+		peers, err := api.New(node).Peers(ctx, api.ProbeOptions{})
 		if err != nil {
-			found = append(found, finding(checkOthers, ownapi.FindingLimited, "", "only %s is checked: %s", first.name,
+			found = append(found, finding(checkOthers, api.FindingLimited, "", "only %s is checked: %s", first.name,
 				reason(err))...)
 		}
 		all = append(all, first)
@@ -136,26 +136,26 @@ func listNodes(ctx context.Context, node *client.Client, first target) (all []ta
 }
 
 // ask returns a node's findings, or a single finding that says why the node could not be checked.
-func ask(ctx context.Context, node *client.Client, t target) ([]ownapi.Finding, error) {
+func ask(ctx context.Context, node *client.Client, t target) ([]api.Finding, error) {
 	asked, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	found, err := ownapi.New(node).Doctor(asked, t.id)
-	status := ownapi.StatusOf(err)
+	found, err := api.New(node).Doctor(asked, t.id)
+	status := api.StatusOf(err)
 	const there = "run meshswarm doctor on its machine"
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case errors.Is(err, ownapi.ErrOldSwarm), ownapi.IsUnknownRoute(err), status == http.StatusNotImplemented:
-		return finding(checkNode, ownapi.FindingLimited, there+", or upgrade the swarm",
+	case errors.Is(err, api.ErrOldSwarm), api.IsUnknownRoute(err), status == http.StatusNotImplemented:
+		return finding(checkNode, api.FindingLimited, there+", or upgrade the swarm",
 			"not checked: this node, or the manager that answers, is too old"), nil
 	case status == http.StatusNotFound, status == http.StatusBadRequest: // the name fits no node, or several
 		return nil, err
 	case status == http.StatusForbidden:
-		return finding(checkNode, ownapi.FindingLimited, "", "not checked: only an admin may check a machine"), nil
+		return finding(checkNode, api.FindingLimited, "", "not checked: only an admin may check a machine"), nil
 	case err != nil:
-		return finding(checkNode, ownapi.FindingBroken, there, "not checked: %s", reason(err)), nil
+		return finding(checkNode, api.FindingBroken, there, "not checked: %s", reason(err)), nil
 	case len(found) == 0:
-		return finding(checkNode, ownapi.FindingBroken, there, "not checked: its answer is empty"), nil
+		return finding(checkNode, api.FindingBroken, there, "not checked: its answer is empty"), nil
 	}
 	return found, nil
 }

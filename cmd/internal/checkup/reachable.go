@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/reach"
 )
@@ -42,7 +42,7 @@ func lookFromOutside(ctx context.Context, p *command.Program, manager *client.Cl
 }
 
 // checkPorts connects to the ports of a node, unless it is down.
-func (o outside) checkPorts(ctx context.Context, t target) []ownapi.Finding {
+func (o outside) checkPorts(ctx context.Context, t target) []api.Finding {
 	n, ok := o.find(t)
 	if !ok || n.Status.State == swarm.NodeStateDown {
 		return nil

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/state"
@@ -18,12 +18,12 @@ const checkManagers, checkVersions, checkOthers = "managers", "versions", "nodes
 var swarmChecks = []string{checkManagers, checkVersions, checkOthers}
 
 // CheckSwarm checks how many managers may fail, whether all nodes run the same version, and whether they accept tasks.
-func CheckSwarm(nodes []swarm.Node) []ownapi.Finding {
+func CheckSwarm(nodes []swarm.Node) []api.Finding {
 	return slices.Concat(majority(nodes), versions(nodes), idleNodes(nodes))
 }
 
 // majority checks how many managers may fail.
-func majority(nodes []swarm.Node) []ownapi.Finding {
+func majority(nodes []swarm.Node) []api.Finding {
 	const check = checkManagers
 	all, reachable := 0, 0
 	for _, n := range nodes {
@@ -37,17 +37,17 @@ func majority(nodes []swarm.Node) []ownapi.Finding {
 	spare := reachable - (all/2 + 1)
 	switch {
 	case reachable < all:
-		return finding(check, ownapi.FindingLimited, "meshswarm node ls shows which",
+		return finding(check, api.FindingLimited, "meshswarm node ls shows which",
 			"%d of %d are reachable: %d more may be lost", reachable, all, max(spare, 0))
 	case spare < 1 && len(nodes) >= 3:
-		return finding(check, ownapi.FindingLimited, "meshswarm node promote NODE, until there are three",
+		return finding(check, api.FindingLimited, "meshswarm node promote NODE, until there are three",
 			"%d, so none may be lost", all)
 	}
-	return finding(check, ownapi.FindingOK, "", "%d, of which %d may be lost", all, spare)
+	return finding(check, api.FindingOK, "", "%d, of which %d may be lost", all, spare)
 }
 
 // versions finds nodes with an older binary. They keep new features off for the whole swarm.
-func versions(nodes []swarm.Node) []ownapi.Finding {
+func versions(nodes []swarm.Node) []api.Finding {
 	const check = checkVersions
 	newest, target := node.NewestLevel(nodes), ""
 	var behind []string
@@ -61,24 +61,24 @@ func versions(nodes []swarm.Node) []ownapi.Finding {
 	switch {
 	case len(behind) > 0:
 		slices.Sort(behind)
-		return finding(check, ownapi.FindingLimited,
+		return finding(check, api.FindingLimited,
 			"start "+target+" there, or remove the node if it is gone for good: meshswarm node rm --force NODE",
 			"older than %s on %s: until it is upgraded, too, new features are off, or the swarm refuses it", target,
 			strings.Join(behind, ", "))
 	case newest < state.Oldest && state.OldRelease(target) != "":
-		return finding(check, ownapi.FindingLimited,
+		return finding(check, api.FindingLimited,
 			"upgrade all nodes to "+state.OldestRelease+" with their own command, or stop them all and start them "+
 				"with this version",
 			"all nodes are older than %s, so this command can neither deploy to them nor upgrade them",
 			state.OldestRelease)
 	case !node.SameVersion(nodes):
-		return finding(check, ownapi.FindingOK, "", "several, which work together (meshswarm node ls shows them)")
+		return finding(check, api.FindingOK, "", "several, which work together (meshswarm node ls shows them)")
 	}
 	return nil
 }
 
 // idleNodes finds nodes that are connected but accept no tasks. Nodes that are down are found by the check of the mesh.
-func idleNodes(nodes []swarm.Node) (found []ownapi.Finding) {
+func idleNodes(nodes []swarm.Node) (found []api.Finding) {
 	for _, n := range nodes {
 		problem, fix := n.Status.Message, ""
 		switch {
@@ -94,7 +94,7 @@ func idleNodes(nodes []swarm.Node) (found []ownapi.Finding) {
 			continue
 		}
 		if problem != "" {
-			found = append(found, finding(checkOthers, ownapi.FindingLimited, fix, "%s accepts no new tasks: %s",
+			found = append(found, finding(checkOthers, api.FindingLimited, fix, "%s accepts no new tasks: %s",
 				n.Description.Hostname, problem)...)
 		}
 	}

@@ -1,7 +1,7 @@
 // Package command is what all commands share. A command is a function that takes a Program and returns a *cli.Command.
 // The Program has the streams, and a client for the node that --host or --context names.
 //
-// Commands convert flags into the types of Docker's Engine API, send them with Docker's client or with package ownapi,
+// Commands convert flags into the types of Docker's Engine API, send them with Docker's client or with package api,
 // and print the responses in Docker's columns and formats. Commands, flags, defaults and exit codes are those of the
 // docker command, so that habits and scripts still work.
 //

@@ -10,14 +10,14 @@ import (
 
 	"github.com/docker/go-units"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // expiryWarning tells a user that their access ends soon. It is "" until then. A CI job runs no `status`, so its output
 // is where its owners learn of that.
-func expiryWarning(who ownapi.Rights, now time.Time) string {
+func expiryWarning(who api.Rights, now time.Time) string {
 	left := who.Expires.Sub(now)
-	if who.Expires.IsZero() || left >= ownapi.ExpiryNotice {
+	if who.Expires.IsZero() || left >= api.ExpiryNotice {
 		return ""
 	}
 	return fmt.Sprintf("warning: the access of %s expires in %s: an admin renews it with `meshswarm access update "+

@@ -15,9 +15,9 @@ import (
 
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -73,7 +73,7 @@ func (p *Program) newClient() (*client.Client, error) {
 
 // Managers returns a client for each manager that --host or --context names, in order of preference: all those of an
 // access file, otherwise one. They do not connect yet. Their Dialer gives a connection that is ready for HTTP/1.1,
-// with ownapi.Client.Host as the host.
+// with api.Client.Host as the host.
 func (p *Program) Managers() ([]*client.Client, error) {
 	all, err := p.endpoints()
 	if err != nil {
@@ -240,20 +240,20 @@ func (e endpoint) client() (*client.Client, error) {
 		client.WithUserAgent(userAgent()))
 }
 
-// newClient returns a client of Docker's that keeps the marks of a node's errors (ownapi.CollectErrors).
+// newClient returns a client of Docker's that keeps the marks of a node's errors (api.CollectErrors).
 func newClient(options ...client.Opt) (*client.Client, error) {
 	c, err := client.NewClientWithOpts(options...)
 	if err != nil {
 		return nil, err
 	}
-	return c, ownapi.KeepErrorMarks(c)
+	return c, api.KeepErrorMarks(c)
 }
 
 // userAgent includes the token that asks managers to add reason codes to services. Commands use those codes to tell why
 // an update has failed.
 func userAgent() string { return baseUserAgent() + " " + reason.UserAgentToken }
 
-func baseUserAgent() string { return "meshswarm/" + Version + " " + egresslist.UserAgentToken }
+func baseUserAgent() string { return "meshswarm/" + Version + " " + egress.UserAgentToken }
 
 // OmitReasons makes a client receive services without reason.Label, so that their specs are as users wrote them.
 func OmitReasons(node *client.Client) error {

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 const (
@@ -273,7 +273,7 @@ func (e endpoint) Probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	answer, err := ownapi.New(node).Open(ctx, http.MethodGet, ownapi.PathSelf, nil)
+	answer, err := api.New(node).Open(ctx, http.MethodGet, api.PathSelf, nil)
 	var unreachable *unreachableError
 	switch {
 	case errors.As(err, &unreachable):

@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-yamux/v5"
 	"github.com/urfave/cli/v2"
 
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -72,7 +72,7 @@ func (p *Program) DialStdioCommand() *cli.Command {
 
 // meansStoppedNode reports whether the command is for the default data directory's node, and that node has stopped.
 func (p *Program) meansStoppedNode() bool {
-	last, err := datadir.LastOwner(DefaultDataDir())
+	last, err := nodelock.LastOwner(DefaultDataDir())
 	if err != nil || last.Locked {
 		return false
 	}

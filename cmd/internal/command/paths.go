@@ -12,7 +12,7 @@ import (
 
 	"github.com/adrg/xdg"
 
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
@@ -30,7 +30,7 @@ func DefaultDataDir() string {
 	if IsRoot() {
 		return "/var/lib/meshswarm"
 	}
-	return datadir.FindHome().DataDir
+	return nodelock.FindHome().DataDir
 }
 
 // DefaultSocket is where a node listens and where a client looks for it. For an account without a runtime directory (no
@@ -49,7 +49,7 @@ func DefaultSocket() string {
 }
 
 // HomeSocket is the default socket of an account without a runtime directory.
-func HomeSocket() string { return socketIn(datadir.FindHome().RunDir) }
+func HomeSocket() string { return socketIn(nodelock.FindHome().RunDir) }
 
 func socketIn(runtimeDir string) string {
 	return filepath.Join(runtimeDir, "meshswarm", "meshswarm.sock")
@@ -62,7 +62,7 @@ func AccountSocket() string {
 	if _, err := os.Stat(socket); err == nil {
 		return socket
 	}
-	if last, _ := datadir.LastOwner(DefaultDataDir()); last.Locked && !last.Elsewhere && last.Socket != "" {
+	if last, _ := nodelock.LastOwner(DefaultDataDir()); last.Locked && !last.Elsewhere && last.Socket != "" {
 		return last.Socket
 	}
 	// In a shared home, a node from before 0.6 with another data directory has a socket without the machine's label.

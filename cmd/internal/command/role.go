@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // checkRole refuses a command that changes something, if the user of an access file may not run it. It also warns if
@@ -17,13 +17,13 @@ import (
 func (p *Program) checkRole(node *client.Client) error {
 	command, address := p.current.command, p.Address()
 	isAccessFile := !strings.Contains(address, "://") || (p.ContextName() != "" && strings.HasPrefix(address, "tcp://"))
-	if !p.current.changes || !isAccessFile || ownapi.MayRun(ownapi.RoleViewer, command) {
+	if !p.current.changes || !isAccessFile || api.MayRun(api.RoleViewer, command) {
 		return nil
 	}
 	p.current.checkRole.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 		defer cancel()
-		who, err := ownapi.New(node).Self(ctx)
+		who, err := api.New(node).Self(ctx)
 		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
 			p.current.refusal = unreachable
 		} else if err == nil { // the command's own requests report any other error
@@ -37,12 +37,12 @@ func (p *Program) checkRole(node *client.Client) error {
 }
 
 // refusalOf returns why a user may not run a command that changes something, or nil.
-func refusalOf(who ownapi.Rights, command string) error {
+func refusalOf(who api.Rights, command string) error {
 	const advice = "and this is for admins: ask an admin to run `meshswarm %s`"
 	switch {
-	case who.Role == ownapi.RoleViewer:
+	case who.Role == api.RoleViewer:
 		return fmt.Errorf("%s is a viewer, "+advice, who.Name, command)
-	case who.Scope != nil && !ownapi.MayRun(ownapi.RoleDeployer, command):
+	case who.Scope != nil && !api.MayRun(api.RoleDeployer, command):
 		return fmt.Errorf("%s may only deploy and operate %s, "+advice, who.Name, strings.Join(who.Scope.Stacks, ", "),
 			command)
 	}

@@ -5,15 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestRefusalOf(t *testing.T) {
-	admin, viewer := ownapi.Rights{Role: ownapi.RoleAdmin}, ownapi.Rights{Name: "vic", Role: ownapi.RoleViewer}
-	deployer := ownapi.Rights{Name: "ci", Role: ownapi.RoleDeployer, Scope: &state.Scope{Stacks: []string{"shop"}}}
+	admin, viewer := api.Rights{Role: api.RoleAdmin}, api.Rights{Name: "vic", Role: api.RoleViewer}
+	deployer := api.Rights{Name: "ci", Role: api.RoleDeployer, Scope: &state.Scope{Stacks: []string{"shop"}}}
 	for _, c := range []struct {
-		who           ownapi.Rights
+		who           api.Rights
 		command, want string
 	}{
 		{admin, "node rm", "<nil>"},

@@ -6,7 +6,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -25,7 +25,7 @@ func ShareCommand(p *Program, k state.Kind, effect string) *cli.Command {
 			if none != (len(stacks) == 0) {
 				return UsageError(c.Command.HelpName, "name the stacks, or end the sharing with --none")
 			}
-			if err := ownapi.New(node).Share(c.Context, k, name, stacks); err != nil {
+			if err := api.New(node).Share(c.Context, k, name, stacks); err != nil {
 				return err
 			}
 			fmt.Fprintln(p.Out, name)

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
@@ -155,7 +155,7 @@ func names(ctx context.Context, p *command.Program, kind string) (all []candidat
 }
 
 func hostNames(ctx context.Context, node *client.Client) (all []candidate, err error) {
-	list, err := ownapi.New(node).Sites(ctx)
+	list, err := api.New(node).Sites(ctx)
 	for _, s := range list {
 		all = append(all, candidate{word: s.Host})
 	}
@@ -188,7 +188,7 @@ func networkNames(ctx context.Context, node *client.Client) (all []candidate, er
 }
 
 func volumeNames(ctx context.Context, node *client.Client) (all []candidate, err error) {
-	list, err := ownapi.New(node).Volumes(ctx, filters.Args{})
+	list, err := api.New(node).Volumes(ctx, filters.Args{})
 	for _, v := range list.Volumes {
 		all = append(all, candidate{v.Name, v.Driver})
 	}
@@ -206,7 +206,7 @@ func stackNames(ctx context.Context, node *client.Client) (all []candidate, err 
 }
 
 func webhookNames(ctx context.Context, node *client.Client) (all []candidate, err error) {
-	list, err := ownapi.New(node).Webhooks(ctx)
+	list, err := api.New(node).Webhooks(ctx)
 	for _, w := range list {
 		all = append(all, candidate{w.Name, w.Type})
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/stdcopy"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
@@ -33,7 +33,7 @@ func Hiccup(err error, heard time.Time) bool {
 	return (errdefs.IsUnavailable(err) || lostConnection(err)) && time.Since(heard) < patience
 }
 
-// lostConnection reports whether a request got no complete answer, through Docker's client or ownapi's.
+// lostConnection reports whether a request got no complete answer, through Docker's client or ours.
 func lostConnection(err error) bool {
 	if client.IsErrConnectionFailed(err) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return true
@@ -87,7 +87,7 @@ func (w *Watch) askRollbackReason(ctx context.Context, s *snapshot) {
 	if !w.rollbackReason.Empty() {
 		return
 	}
-	if stats, err := ownapi.New(w.node).Stats(ctx); err == nil && stats.Rollbacks[s.service.ID] != "" {
+	if stats, err := api.New(w.node).Stats(ctx); err == nil && stats.Rollbacks[s.service.ID] != "" {
 		cause := stats.Reasons.Of(stats.Rollbacks[s.service.ID])
 		w.rollbackReason = reason.Sprintf("update rolled back due to %s", cause)
 	}

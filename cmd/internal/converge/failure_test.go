@@ -10,7 +10,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -42,7 +42,7 @@ func TestStoppingManagerIsHiccup(t *testing.T) {
 		"no access":           {func(w http.ResponseWriter) { w.WriteHeader(http.StatusForbidden) }, false},
 	} {
 		const withServices = true
-		_, err := ownapi.New(managerThat(t, c.answer)).DeployProgress(t.Context(), "shop", 2, 0, withServices)
+		_, err := api.New(managerThat(t, c.answer)).DeployProgress(t.Context(), "shop", 2, 0, withServices)
 		if got := Hiccup(err, time.Now()); got != c.want {
 			t.Errorf("%s: Hiccup(%v) = %v", name, err, got)
 		}

@@ -14,14 +14,14 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	dashboard "github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
+	"github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
 )
 
-// pageCommands implements dashboard.Commands: it runs the commands of this program, with the manager that the page
+// pageCommands implements server.Commands: it runs the commands of this program, with the manager that the page
 // uses at the time.
 type pageCommands struct {
 	host, context string // for messages
@@ -47,7 +47,7 @@ func newPageCommands(p *command.Program, managers []*client.Client) *pageCommand
 	return c
 }
 
-func (c *pageCommands) program(manager *client.Client, streams dashboard.Streams) *command.Program {
+func (c *pageCommands) program(manager *client.Client, streams server.Streams) *command.Program {
 	return &command.Program{
 		In: streams.In, Out: streams.Out, Err: streams.Err,
 		Host: c.host, Context: c.context, Manager: manager, Commands: c.commands,
@@ -63,7 +63,7 @@ func forPage(p *command.Program, err error) error {
 }
 
 func (c *pageCommands) Get(ctx context.Context, manager *client.Client, path string) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+ownapi.New(manager).Host()+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+api.New(manager).Host()+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (c *pageCommands) Get(ctx context.Context, manager *client.Client, path str
 	return response, nil
 }
 
-func (c *pageCommands) Run(ctx context.Context, manager *client.Client, args []string, s dashboard.Streams) error {
+func (c *pageCommands) Run(ctx context.Context, manager *client.Client, args []string, s server.Streams) error {
 	p := c.program(manager, s)
 	c.parsing.Lock()
 	parsed := sync.OnceFunc(c.parsing.Unlock)
@@ -98,8 +98,8 @@ func beforeActions(commands []*cli.Command, do func()) {
 	}
 }
 
-func (c *pageCommands) Deploy(ctx context.Context, manager *client.Client, d dashboard.Deployment,
-	s dashboard.Streams) error {
+func (c *pageCommands) Deploy(ctx context.Context, manager *client.Client, d server.Deployment,
+	s server.Streams) error {
 	p := c.program(manager, s)
 	return forPage(p, stack.Deploy(ctx, p, manager, &stack.Options{
 		Files: stack.StringList{"-"}, Sealed: true, Variables: d.Variables, Detach: true,
@@ -107,8 +107,8 @@ func (c *pageCommands) Deploy(ctx context.Context, manager *client.Client, d das
 	}, d.Stack))
 }
 
-func (c *pageCommands) Exec(ctx context.Context, manager *client.Client, t dashboard.Terminal,
-	s dashboard.Streams) error {
+func (c *pageCommands) Exec(ctx context.Context, manager *client.Client, t server.Terminal,
+	s server.Streams) error {
 	p := c.program(manager, s)
 	engine, err := service.TaskEngine(p, t.Task)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	dashboard "github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
+	"github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
 )
@@ -61,7 +61,7 @@ func serve(ctx context.Context, p *command.Program, port uint64, open bool) erro
 		return fmt.Errorf("%w: name another --port, or none", err)
 	}
 	defer listener.Close()
-	server, err := dashboard.New(dashboard.Config{
+	srv, err := server.New(server.Config{
 		Managers: managers,
 		Commands: newPageCommands(p, managers),
 		Listener: listener,
@@ -77,7 +77,7 @@ func serve(ctx context.Context, p *command.Program, port uint64, open bool) erro
 		defer os.RemoveAll(browser)
 	}
 	offer := func() {
-		link := server.Link()
+		link := srv.Link()
 		fmt.Fprintln(p.Out, link)
 		if browser == "" {
 			return
@@ -94,7 +94,7 @@ func serve(ctx context.Context, p *command.Program, port uint64, open bool) erro
 			offer()
 		}
 	}()
-	return server.Run(ctx)
+	return srv.Run(ctx)
 }
 
 // answeringFirst returns the managers, beginning with one that answers.

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	dashboard "github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
+	"github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
@@ -53,8 +53,8 @@ func TestPageDeployIsSealed(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		err := new(pageCommands).Deploy(t.Context(), nil,
-			dashboard.Deployment{Stack: "shop", Variables: []string{"TYPED=x"}},
-			dashboard.Streams{In: strings.NewReader(file), Out: &out, Err: &out})
+			server.Deployment{Stack: "shop", Variables: []string{"TYPED=x"}},
+			server.Streams{In: strings.NewReader(file), Out: &out, Err: &out})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want one with %q", file, err, want)
 		}
@@ -70,9 +70,9 @@ func TestPageDeployNamesItsStack(t *testing.T) {
 	for typed, want := range map[string]string{"": "shop", "blog": "blog"} {
 		var got string
 		var out bytes.Buffer
-		d := dashboard.Deployment{Stack: typed, DryRun: true, OnLoaded: func(stack string) { got = stack }}
+		d := server.Deployment{Stack: typed, DryRun: true, OnLoaded: func(stack string) { got = stack }}
 		file := strings.NewReader("{name: shop, services: {web: {image: web}}}")
-		err := new(pageCommands).Deploy(t.Context(), manager, d, dashboard.Streams{In: file, Out: &out, Err: &out})
+		err := new(pageCommands).Deploy(t.Context(), manager, d, server.Streams{In: file, Out: &out, Err: &out})
 		if got != want {
 			t.Errorf("with the name %q: stack %q, want %q (%v)", typed, got, want, err)
 		}
@@ -101,7 +101,7 @@ func TestPageCommandsRunTogether(t *testing.T) {
 		all.Go(func() {
 			var out bytes.Buffer
 			err := commands.Run(t.Context(), manager, []string{"service", "restart", "--", name},
-				dashboard.Streams{Out: &out, Err: &out})
+				server.Streams{Out: &out, Err: &out})
 			if err == nil || !strings.Contains(err.Error(), "no answer for GET /services/"+name) {
 				t.Errorf("%s: %v\n%s", name, err, &out)
 			}

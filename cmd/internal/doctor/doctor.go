@@ -10,17 +10,17 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
 // finding is the result of one of the doctor's checks.
-type finding ownapi.Finding
+type finding api.Finding
 
-const stateOK, stateLimited, stateBroken = ownapi.FindingOK, ownapi.FindingLimited, ownapi.FindingBroken
+const stateOK, stateLimited, stateBroken = api.FindingOK, api.FindingLimited, api.FindingBroken
 
 // doctorTimeout limits a check, because a faulty machine may not answer. It is longer than the 10 s after which a
 // manager reports that it has no leader.
@@ -36,7 +36,7 @@ type doctor struct {
 	namesDir bool
 	socket   string
 	// node is the answer of the running node; empty if none answers.
-	node ownapi.Machine
+	node api.Machine
 }
 
 // fetchMachine reads the node's limits and data directory: this process has its own limits, and the node may not use
@@ -49,7 +49,7 @@ func (d *doctor) fetchMachine(ctx context.Context) {
 	defer node.Close()
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout/4)
 	defer cancel()
-	d.node, _ = ownapi.New(node).Machine(ctx) // there may be no node
+	d.node, _ = api.New(node).Machine(ctx) // there may be no node
 }
 
 // Command is `doctor`.
@@ -80,7 +80,7 @@ func (d *doctor) Select(c *cli.Context) bool {
 	} else if p.NamesNode() {
 		return true
 	}
-	if last, err := datadir.LastOwner(d.dataDir); d.namesDir && err == nil && last.Socket != "" {
+	if last, err := nodelock.LastOwner(d.dataDir); d.namesDir && err == nil && last.Socket != "" {
 		d.socket, p.Host = last.Socket, "unix://"+last.Socket
 	}
 	return true
@@ -94,7 +94,7 @@ func (d *doctor) Check(ctx context.Context) (lines []checkup.Line) {
 	}
 	for _, f := range d.runChecks(ctx) {
 		f.Fix = command.ForNode(f.Fix, d.dataDir, d.socket)
-		lines = append(lines, checkup.Line{Finding: ownapi.Finding(f)})
+		lines = append(lines, checkup.Line{Finding: api.Finding(f)})
 	}
 	return lines
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent"
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 )
@@ -89,7 +89,7 @@ func TestDoctorNodeAlone(t *testing.T) {
 		mux.HandleFunc("/meshswarm/peers", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(`[]`)) })
 		node := httptest.NewServer(mux)
 		p := &command.Program{Host: "tcp://" + node.Listener.Addr().String()}
-		d := doctor{p: p, node: ownapi.Machine{NoLeader: c.alone}}
+		d := doctor{p: p, node: api.Machine{NoLeader: c.alone}}
 		if diff := cmp.Diff(c.want, d.checkNode(t.Context())[0]); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
@@ -99,7 +99,7 @@ func TestDoctorNodeAlone(t *testing.T) {
 
 // If services publish ports that this node cannot open, the finding is not "all".
 func TestDoctorPublishedPorts(t *testing.T) {
-	d := doctor{node: ownapi.Machine{PortErrors: map[string]string{
+	d := doctor{node: api.Machine{PortErrors: map[string]string{
 		"8080/tcp": "port 8080: address already in use by nginx (pid 7)", "53/udp": "port 53: permission denied",
 	}}}
 	found := d.checkPorts(t.Context())

@@ -3,16 +3,16 @@ package doctor
 import (
 	"context"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 // checkIPv6Only says what a machine without an IPv4 route can reach. It has no finding for other machines.
 func checkIPv6Only(ctx context.Context) []finding {
 	const check = "internet"
-	if !ipv6only.IsIPv6Only() {
+	if !ipaddr.IsIPv6Only() {
 		return nil
 	}
-	nat64, err := ipv6only.FindNAT64(ctx)
+	nat64, err := ipaddr.FindNAT64(ctx)
 	switch {
 	case err != nil:
 		return oneFinding(check, stateLimited, "check the name servers in /etc/resolv.conf", "IPv6 only; %v", err)

@@ -16,13 +16,13 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent"
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/engine"
 )
@@ -39,10 +39,10 @@ func (d *doctor) namedEngine(ctx context.Context) string {
 	if d.engine != "" {
 		return d.engine
 	}
-	var own ownapi.EngineAddr
+	var own api.EngineAddr
 	if strings.HasPrefix(d.p.Address(), "unix://") { // otherwise the node is on another machine
 		if node, err := d.p.Client(); err == nil {
-			own, _ = ownapi.New(node).Engine(ctx) // the node may not run
+			own, _ = api.New(node).Engine(ctx) // the node may not run
 		}
 	}
 	return cmp.Or(own.Addr, config.EngineOf(d.dataDir))
@@ -93,7 +93,7 @@ func (d *doctor) canUseBuiltin(ctx context.Context) bool {
 
 // isStoppedWithNode reports whether the engine is the built-in one of a node that does not run.
 func (d *doctor) isStoppedWithNode(ctx context.Context) bool {
-	last, _ := datadir.LastOwner(d.dataDir) // there may be none
+	last, _ := nodelock.LastOwner(d.dataDir) // there may be none
 	return d.namedEngine(ctx) == config.BuiltinAddr(d.dataDir) && !last.Runs(ctx)
 }
 
@@ -234,7 +234,7 @@ func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swa
 
 // noLeaderFinding describes a manager without a leader. ifMissing is the text unless enough managers run.
 func noLeaderFinding(ctx context.Context, node *client.Client, check, ifMissing string) []finding {
-	managers, _ := ownapi.New(node).Managers(ctx) // without an answer, ifMissing has to do
+	managers, _ := api.New(node).Managers(ctx) // without an answer, ifMissing has to do
 	if text := health.OldManagers(managers); text != "" {
 		return oneFinding(check, stateBroken, health.OldManagersRemedy, "the swarm %s", text)
 	}
@@ -247,7 +247,7 @@ func noLeaderFinding(ctx context.Context, node *client.Client, check, ifMissing 
 // checkSigners checks the external CA, if the managers do not sign certificates themselves.
 func checkSigners(ctx context.Context, node *client.Client) []finding {
 	const check = "certificates"
-	probe, err := ownapi.New(node).Authority(ctx)
+	probe, err := api.New(node).Authority(ctx)
 	if err != nil {
 		return nil // a problem that other checks find
 	}
@@ -284,9 +284,9 @@ func checkQuorum(ctx context.Context, node *client.Client) []finding {
 
 func (d *doctor) checkPeers(ctx context.Context, node *client.Client) []finding {
 	const check = "mesh"
-	peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{})
+	peers, err := api.New(node).Peers(ctx, api.ProbeOptions{})
 	if err != nil {
-		if self, err := ownapi.New(node).Self(ctx); err == nil && self.Role == access.Viewer {
+		if self, err := api.New(node).Self(ctx); err == nil && self.Role == access.Viewer {
 			return nil // only admins may ask
 		}
 		return oneFinding(check, stateBroken, "", "%v", err)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 )
 
@@ -16,9 +16,9 @@ const rootStepCheck = "step for root"
 func (d *doctor) checkRootSteps(ctx context.Context, others []finding) []finding {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout/4)
 	defer cancel()
-	var found []ownapi.Finding
+	var found []api.Finding
 	for _, f := range others {
-		found = append(found, ownapi.Finding(f))
+		found = append(found, api.Finding(f))
 	}
 	var purposes, commands []string
 	for _, step := range local.RootSteps(ctx, found, d.dataDir, d.node.Drained) {

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/engine"
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -84,7 +84,7 @@ func slowFinding(words, limits string, native error, closed *local.Closure) []fi
 
 // execMemFix returns the command that lets gVisor run, if SELinux is what keeps it from that.
 func execMemFix(err error) string {
-	if !errors.Is(err, runsc.ErrNoExecMem) {
+	if !errors.Is(err, gvisor.ErrNoExecMem) {
 		return ""
 	}
 	// The two families of SELinux policies have different switches.

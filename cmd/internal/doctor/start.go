@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/account"
 )
@@ -198,7 +198,7 @@ func (d *doctor) checkUnit(ctx context.Context) []finding {
 
 // checkShutdown reports a finding if the running node could not stop gracefully when the machine shuts down.
 func (d *doctor) checkShutdown(ctx context.Context) []finding {
-	node, err := datadir.LastOwner(d.dataDir)
+	node, err := nodelock.LastOwner(d.dataDir)
 	if err != nil || !node.Runs(ctx) {
 		return nil
 	}

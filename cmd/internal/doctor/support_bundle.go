@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
@@ -34,8 +34,8 @@ var bundleRequests = []struct {
 }{
 	{"/version", allowlist.Version}, {"/info", allowlist.Info}, {"/swarm", allowlist.Swarm}, {"/nodes", allowlist.Node},
 	{"/services?status=true", allowlist.Service}, {"/tasks", allowlist.Task}, {"/networks", allowlist.Network},
-	{"/secrets", allowlist.Content}, {"/configs", allowlist.Content}, {ownapi.PathPeers, allowlist.Peer},
-	{ownapi.PathVolumes, allowlist.Volumes}, {ownapi.PathStats, allowlist.Stats}, {ownapi.PathSites, allowlist.Site},
+	{"/secrets", allowlist.Content}, {"/configs", allowlist.Content}, {api.PathPeers, allowlist.Peer},
+	{api.PathVolumes, allowlist.Volumes}, {api.PathStats, allowlist.Stats}, {api.PathSites, allowlist.Site},
 }
 
 // maxBundledLog is how much of the end of a log goes into a bundle, in bytes.
@@ -139,8 +139,8 @@ func (d *doctor) bundleFindings(ctx context.Context, here bool) []byte {
 func bundleProblems(ctx context.Context, node *client.Client) []byte {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	ctx, marks := ownapi.CollectErrors(ctx)
-	swarm, err := health.Read(ctx, node, ownapi.New(node), nil)
+	ctx, marks := api.CollectErrors(ctx)
+	swarm, err := health.Read(ctx, node, api.New(node), nil)
 	if err != nil {
 		return bundleError(err, marks.Message(err))
 	}
@@ -151,8 +151,8 @@ func bundleProblems(ctx context.Context, node *client.Client) []byte {
 func bundleResponse(ctx context.Context, node *client.Client, path string, list allowlist.List) []byte {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	ctx, marks := ownapi.CollectErrors(ctx)
-	answer, err := ownapi.Get[json.RawMessage](ctx, ownapi.New(node), path)
+	ctx, marks := api.CollectErrors(ctx)
+	answer, err := api.Get[json.RawMessage](ctx, api.New(node), path)
 	if err != nil {
 		return bundleError(err, marks.Message(err))
 	}
@@ -177,7 +177,7 @@ func bundleJSON(listed any) []byte {
 
 // bundleError returns the content of a file for which there is no answer. message is the error with its marks.
 func bundleError(err error, message reason.Message) []byte {
-	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
+	if refusal, ok := errors.AsType[*api.Error](err); ok {
 		return fmt.Appendf(nil, "%s: %s: %s\n", refusal.Request, refusal.Status, reason.Shown(refusal.Marked))
 	}
 	return fmt.Appendf(nil, "no answer: %s\n", reason.Shown(message))

@@ -8,14 +8,14 @@ import (
 
 	"github.com/docker/docker/api/types/filters"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // LoneData names the volumes and directories that would be lost with a node, even after a drain.
-func LoneData(ctx context.Context, manager ownapi.Client, nodeID string) ([]string, error) {
+func LoneData(ctx context.Context, manager api.Client, nodeID string) ([]string, error) {
 	stats, err := manager.Stats(ctx)
-	var list ownapi.VolumeList
+	var list api.VolumeList
 	if err == nil {
 		list, err = manager.Volumes(ctx, filters.NewArgs())
 	}
@@ -28,7 +28,7 @@ func LoneData(ctx context.Context, manager ownapi.Client, nodeID string) ([]stri
 // anonymous matches the names that engines make up for volumes that end with their container.
 var anonymous = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-func loneData(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats) (data []string) {
+func loneData(nodeID string, volumes []api.SwarmVolume, stats api.Stats) (data []string) {
 	for _, v := range volumes {
 		if v.NodeID != nodeID || !isOnDisk(v) {
 			continue
@@ -38,7 +38,7 @@ func loneData(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats) (
 		}
 	}
 	for _, s := range stats.VolumeSets {
-		held := slices.ContainsFunc(volumes, func(v ownapi.SwarmVolume) bool {
+		held := slices.ContainsFunc(volumes, func(v api.SwarmVolume) bool {
 			return v.NodeID == s.Holder && !v.Away && slices.Contains(s.Volumes, v.Name)
 		})
 		others := slices.ContainsFunc(s.Places(), func(id string) bool {
@@ -60,14 +60,14 @@ func loneData(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats) (
 }
 
 // isOnDisk reports whether a volume's files are on its node's own disk. If the node does not answer, it assumes so.
-func isOnDisk(v ownapi.SwarmVolume) bool {
+func isOnDisk(v api.SwarmVolume) bool {
 	mountsOtherStorage := v.Options["device"] != "" || v.Options["type"] != ""
 	return v.Away || (v.Driver == "local" && !mountsOtherStorage)
 }
 
 // dispensable reports whether a volume can be removed with its node without loss: a drain moves it, it has moved, or it
 // has no files.
-func dispensable(v ownapi.SwarmVolume, stats ownapi.Stats) bool {
+func dispensable(v api.SwarmVolume, stats api.Stats) bool {
 	for _, s := range stats.VolumeSets {
 		switch former := s.FormerOn(v.NodeID); {
 		case !slices.Contains(s.Volumes, v.Name):

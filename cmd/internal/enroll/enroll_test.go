@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/upgrade"
 	"github.com/meshswarm/meshswarm/state"
@@ -64,16 +64,16 @@ func addingTo(t *testing.T, token string, nodes ...swarm.Node) *adding {
 		case "swarm":
 			answer = swarm.Swarm{JoinTokens: swarm.JoinTokens{Worker: token}}
 		case "program":
-			answer = ownapi.Program{Arch: path[len(path)-2], SHA256: "of " + path[len(path)-2]}
+			answer = api.Program{Arch: path[len(path)-2], SHA256: "of " + path[len(path)-2]}
 		}
 		_ = json.NewEncoder(w).Encode(answer)
 	}))
 	t.Cleanup(server.Close)
-	api, err := command.DialHost("tcp://" + server.Listener.Addr().String())
+	own, err := command.DialHost("tcp://" + server.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &adding{Program: &command.Program{Err: io.Discard}, swarm: api}
+	return &adding{Program: &command.Program{Err: io.Discard}, swarm: own}
 }
 
 func TestInvite(t *testing.T) {

@@ -29,7 +29,7 @@ func Visit(ctx context.Context, url, key, dataDir string, force bool) (*Installa
 		return in, nil
 	}
 	var result Result
-	if err = l.start(ctx, binary{sum: l.installed}); err == nil {
+	if err = l.start(ctx, executable{sum: l.installed}); err == nil {
 		result, err = in.request(Removal{Force: force})
 	}
 	if err != nil {

@@ -153,7 +153,7 @@ func (l *login) ask(text string) (string, error) {
 
 // start makes the machine run a binary, which it sends unless it is installed. It returns when the binary is waiting
 // for a Request.
-func (l *login) start(ctx context.Context, b binary) error {
+func (l *login) start(ctx context.Context, b executable) error {
 	if b.sum == l.installed {
 		_, err := l.ask("0\n")
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -48,7 +48,7 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 			l.close()
 		}
 	}()
-	b := binary{sum: l.installed}
+	b := executable{sum: l.installed}
 	if r.OnlyManager && l.installed == "" {
 		return errNoManager
 	} else if !r.OnlyManager {
@@ -149,7 +149,7 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 		if status.Leader {
 			program := state.ProgramOf(n.Description)
 			if program.Level < state.Oldest {
-				return in, ownapi.ErrOldSwarm
+				return in, api.ErrOldSwarm
 			}
 			r.Version = program.Version
 		}

@@ -12,11 +12,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 // invitation is what the command knows of the swarm when it adds a machine.
@@ -68,7 +68,7 @@ func chooseAddr(s Survey, ssh netip.AddrPort, viaSSH bool) netip.Addr {
 	case s.FixedAddr, ip == s.Addr.Addr(), !ip.IsGlobalUnicast():
 	case ssh.Port() != s.SSHPort: // a router forwards single ports
 	case !sameKind(ip, manager.Addr()):
-	case publicip.IsPublic(ip) || viaSSH:
+	case ipaddr.IsPublic(ip) || viaSSH:
 		return ip
 	}
 	return netip.Addr{}
@@ -76,7 +76,7 @@ func chooseAddr(s Survey, ssh netip.AddrPort, viaSSH bool) netip.Addr {
 
 // sameKind reports whether two addresses are of one family, and both public or both private.
 func sameKind(a, b netip.Addr) bool {
-	return a.BitLen() == b.BitLen() && publicip.IsPublic(a) == publicip.IsPublic(b)
+	return a.BitLen() == b.BitLen() && ipaddr.IsPublic(a) == ipaddr.IsPublic(b)
 }
 
 // wasThere reports whether a node was on a machine before that was reinstalled: it is down, and had the same address
@@ -85,7 +85,7 @@ func sameKind(a, b netip.Addr) bool {
 func wasThere(n swarm.Node, m machine, s Survey) bool {
 	manager, _ := netip.ParseAddrPort(s.Manager)
 	switch ip := s.Addr.Addr(); {
-	case n.Status.State != swarm.NodeStateDown, !publicip.IsPublic(ip) && publicip.IsPublic(manager.Addr()):
+	case n.Status.State != swarm.NodeStateDown, !ipaddr.IsPublic(ip) && ipaddr.IsPublic(manager.Addr()):
 		return false
 	case n.ManagerStatus != nil:
 		return n.ManagerStatus.Addr == s.Addr.String()
@@ -113,7 +113,7 @@ func freeName(nodes []swarm.Node, own, host string) string {
 // replace removes the node that a machine had before it was reinstalled. If that means to give up data, it leaves the
 // decision to the user.
 func (a *adding) replace(ctx context.Context, m machine, old swarm.Node) error {
-	data, err := LoneData(ctx, ownapi.New(a.swarm), old.ID)
+	data, err := LoneData(ctx, api.New(a.swarm), old.ID)
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (a *adding) moveManager(ctx context.Context, m machine, id string, to netip
 		return false, err
 	}
 	defer l.close()
-	if err := l.start(ctx, binary{sum: l.installed}); err != nil {
+	if err := l.start(ctx, executable{sum: l.installed}); err != nil {
 		return false, err
 	}
 	result, err := a.request(ctx, l, m, Request{OnlyManager: true, Addr: to.Addr().String()})

@@ -13,7 +13,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/state"
@@ -107,20 +107,20 @@ func TestReachManagers(t *testing.T) {
 }
 
 func TestLoneData(t *testing.T) {
-	on := func(node, name string, away bool) []ownapi.SwarmVolume {
-		v := ownapi.SwarmVolume{NodeID: node, Away: away}
+	on := func(node, name string, away bool) []api.SwarmVolume {
+		v := api.SwarmVolume{NodeID: node, Away: away}
 		v.Name, v.Driver = name, "local"
-		return []ownapi.SwarmVolume{v}
+		return []api.SwarmVolume{v}
 	}
-	set := func(s state.VolumeSet) ownapi.Stats {
+	set := func(s state.VolumeSet) api.Stats {
 		s.Volumes = []string{"data"}
 		for _, id := range s.Keepers {
 			s.Copies = append(s.Copies, state.VolumeCopy{Node: id, Snapshot: "1"})
 		}
-		return ownapi.Stats{VolumeSets: []*state.VolumeSet{&s}}
+		return api.Stats{VolumeSets: []*state.VolumeSet{&s}}
 	}
-	path := func(p state.DataPath) ownapi.Stats {
-		return ownapi.Stats{Paths: []state.NodePath{{DataPath: p, NodeID: "n"}}}
+	path := func(p state.DataPath) api.Stats {
+		return api.Stats{Paths: []state.NodePath{{DataPath: p, NodeID: "n"}}}
 	}
 	const kept, lost = "db.1.unnamed-abcd1234", "volume data"
 	data, copied := on("n", "data", false), state.CopyPolicy{Copies: 1, Every: 1}
@@ -128,8 +128,8 @@ func TestLoneData(t *testing.T) {
 	mounted[0].Options = map[string]string{"type": "nfs"}
 	for _, c := range []struct {
 		name    string
-		volumes []ownapi.SwarmVolume
-		stats   ownapi.Stats
+		volumes []api.SwarmVolume
+		stats   api.Stats
 		want    string
 	}{
 		{name: "a volume that no service mounts", volumes: data, want: lost},
@@ -162,8 +162,8 @@ func TestReplace(t *testing.T) {
 		volumes := `{"Volumes":[{"Name":"data","NodeID":"` + holder + `","Away":true}]}`
 		if err := errors.Join(os.MkdirAll(dir+"/GET/meshswarm", 0o700), os.MkdirAll(dir+"/DELETE/nodes", 0o700),
 			os.WriteFile(dir+"/DELETE/nodes/old.json", nil, 0o600),
-			os.WriteFile(dir+"/GET"+ownapi.PathStats+".json", []byte("{}"), 0o600),
-			os.WriteFile(dir+"/GET"+ownapi.PathVolumes+".json", []byte(volumes), 0o600)); err != nil {
+			os.WriteFile(dir+"/GET"+api.PathStats+".json", []byte("{}"), 0o600),
+			os.WriteFile(dir+"/GET"+api.PathVolumes+".json", []byte(volumes), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		server, err := nodetest.Start(dir+"/s", dir)

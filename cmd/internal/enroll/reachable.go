@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/reach"
@@ -54,7 +54,7 @@ func (m readyMachine) closedPorts(ctx context.Context, s *reach.Swarm) (warnings
 		return []string{m.name + ": note: its ports were not checked, because ssh does not connect to it directly"}
 	}
 	for _, f := range s.Check(ctx, m.node, at) {
-		if f.State != ownapi.FindingOK {
+		if f.State != api.FindingOK {
 			warnings = append(warnings, fmt.Sprintf("WARNING: %s: %s.\n    -> %s", m.name,
 				output.Printable(output.OneLine(f.Found)), f.Fix))
 		}

@@ -29,9 +29,9 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/shell"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // sources is what a Dockerfile reads besides its context.
@@ -118,7 +118,7 @@ func (s *sources) addImage(name string) {
 	}
 	switch tag := reference.FamiliarString(reference.TagNameOnly(named)); {
 	case slices.Contains(s.images, tag):
-	case len(s.images) == ownapi.MaxBuildNames:
+	case len(s.images) == api.MaxBuildNames:
 		s.open = true
 	default:
 		s.images = append(s.images, tag)
@@ -158,9 +158,9 @@ func HasContext(b *compose.Build) bool {
 }
 
 // Describe returns the build as the build of a stack's deploy. It reads all files of the context.
-func (b *Build) Describe(stack string) (ownapi.Build, error) {
+func (b *Build) Describe(stack string) (api.Build, error) {
 	from := b.sources()
-	described := ownapi.Build{Stack: stack, Tags: buildTags(b.spec), Bases: from.images}
+	described := api.Build{Stack: stack, Tags: buildTags(b.spec), Bases: from.images}
 	if from.open || b.spec.NoCache || b.spec.Pull {
 		return described, nil
 	}
@@ -210,12 +210,12 @@ func copyFile(w io.Writer, path string) error {
 
 // provideBases has the node get the base images that were built, loaded or shared on other managers.
 func (b *Build) provideBases(ctx context.Context, node *client.Client) error {
-	request := ownapi.Build{Bases: b.sources().images}
+	request := api.Build{Bases: b.sources().images}
 	if len(request.Bases) == 0 {
 		return nil
 	}
 	if tags := buildTags(b.spec); len(tags) > 0 {
-		request.Stack = stackimage.StackOf(tags[0])
+		request.Stack = imagename.StackOf(tags[0])
 	}
 	return provide(ctx, node, request)
 }
@@ -226,12 +226,12 @@ func provideTag(ctx context.Context, node *client.Client, name string) error {
 	if _, isExact := parsed.(reference.Digested); err != nil || isExact {
 		return nil
 	}
-	return provide(ctx, node, ownapi.Build{Stack: stackimage.StackOf(name), Bases: []string{name}})
+	return provide(ctx, node, api.Build{Stack: imagename.StackOf(name), Bases: []string{name}})
 }
 
-// provide is ownapi.Client.ProvideBases for any node.
-func provide(ctx context.Context, node *client.Client, request ownapi.Build) error {
-	err := ownapi.New(node).ProvideBases(ctx, request)
+// provide is api.Client.ProvideBases for any node.
+func provide(ctx context.Context, node *client.Client, request api.Build) error {
+	err := api.New(node).ProvideBases(ctx, request)
 	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
 		return nil // a plain engine, or a user who may not ask
 	}

@@ -10,34 +10,34 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // DeployerScope returns the stacks that the user is limited to, or nil. It also returns nil after an error: the node
 // then either does not support deployers, or will refuse the next request, too.
 func DeployerScope(ctx context.Context, node *client.Client) *state.Scope {
-	rights, err := ownapi.New(node).Self(ctx)
+	rights, err := api.New(node).Self(ctx)
 	if err != nil {
 		return nil
 	}
 	return rights.Scope
 }
 
-// InStack returns a copy of a build whose tags are the reserved names of a stack's images (stackimage.In).
+// InStack returns a copy of a build whose tags are the reserved names of a stack's images (imagename.In).
 func InStack(b *compose.Build, stack string) (_ *compose.Build, err error) {
 	own := *b
 	own.Tags = make([]string, len(b.Tags))
 	if b.Tag != "" {
-		if own.Tag, err = stackimage.In(stack, b.Tag); err != nil {
+		if own.Tag, err = imagename.In(stack, b.Tag); err != nil {
 			return nil, err
 		}
 	}
 	for i, tag := range b.Tags {
-		if own.Tags[i], err = stackimage.In(stack, tag); err != nil {
+		if own.Tags[i], err = imagename.In(stack, tag); err != nil {
 			return nil, err
 		}
 	}
@@ -69,11 +69,11 @@ func shareCommand(p *command.Program) *cli.Command {
 			"you have replaced it.\nTo stop sharing, remove the name that this command prints.",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			for _, name := range c.Args().Slice() {
-				shared, err := stackimage.Shared(name)
+				shared, err := imagename.Shared(name)
 				if err != nil {
 					return err
 				}
-				if err := provide(c.Context, node, ownapi.Build{Bases: []string{name}}); err != nil {
+				if err := provide(c.Context, node, api.Build{Bases: []string{name}}); err != nil {
 					return err
 				}
 				if err := node.ImageTag(c.Context, name, shared); err != nil {

@@ -19,8 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
-	process "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
@@ -47,7 +46,7 @@ func (l *lab) start(ctx context.Context, n *labNode, from *command.JoinInfo) err
 	if err != nil {
 		return fmt.Errorf("start %s: %w%s", n.Name, err, takenAddrHint(ctx, o.ListenAddr))
 	}
-	if n.Process, err = process.FindProcess(node.PID); err != nil {
+	if n.Process, err = nodelock.FindProcess(node.PID); err != nil {
 		return fmt.Errorf("start %s: it exited right after starting; its log is %s", n.Name, n.logPath())
 	}
 	n.Joined, n.alone, n.waiting = true, node.Info.Alone, node.Info.Waiting
@@ -164,7 +163,7 @@ func (l *lab) kill(ctx context.Context, n *labNode) error {
 		return err
 	}
 	for { // its agent ends a moment later, and holds the lock until then
-		if last, _ := datadir.LastOwner(n.dataDir()); !last.Locked {
+		if last, _ := nodelock.LastOwner(n.dataDir()); !last.Locked {
 			return nil
 		}
 		if ctxtime.Sleep(ctx, 10*time.Millisecond) != nil {

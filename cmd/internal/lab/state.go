@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
-	process "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/internal/durable"
 )
 
@@ -53,8 +53,8 @@ type labNode struct {
 	Addr    string `json:"Addr"`
 	Manager bool   `json:"Manager"`
 	// Joined is set once the node has been ready: from then on it resumes from its own disk, until it leaves.
-	Joined  bool            `json:"Joined"`
-	Process process.Process `json:"Process"`
+	Joined  bool             `json:"Joined"`
+	Process nodelock.Process `json:"Process"`
 
 	dir     string
 	alone   bool   // it was started by this command, and found no leader

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/engine/apparmor"
 )
 
@@ -54,7 +54,7 @@ func ownPath() string {
 
 // CheckAppArmor says whether the machine's profiles apply to the programs in images on the built-in engine. isOn is
 // false where AppArmor is off, or lacks the program that loads profiles, as in a container.
-func CheckAppArmor(nodeRuns bool) (f ownapi.Finding, isOn bool) {
+func CheckAppArmor(nodeRuns bool) (f api.Finding, isOn bool) {
 	label := apparmor.Label()
 	if _, err := apparmor.Parser(); err != nil || label == "" {
 		return f, false
@@ -63,23 +63,23 @@ func CheckAppArmor(nodeRuns bool) (f ownapi.Finding, isOn bool) {
 }
 
 // explainAppArmor explains the result of apparmor.Check for a program that runs with a label and a user ID.
-func explainAppArmor(err error, label, program string, uid int, nodeRuns bool) ownapi.Finding {
+func explainAppArmor(err error, label, program string, uid int, nodeRuns bool) api.Finding {
 	const effect = ", so the machine's profiles also confine the programs in images that have the same path, such " +
 		"as /usr/sbin/mosquitto"
 	const afterwards = ". The fix applies to the tasks that start afterwards"
-	f := ownapi.Finding{Check: appArmorCheck, State: ownapi.FindingLimited}
+	f := api.Finding{Check: appArmorCheck, State: api.FindingLimited}
 	switch {
 	case err == nil && strings.HasSuffix(label, " (enforce)"):
-		f.State, f.Found = ownapi.FindingOK, "the rules of the profile "+label+" also apply to tasks"
+		f.State, f.Found = api.FindingOK, "the rules of the profile "+label+" also apply to tasks"
 	case err == nil:
-		f.State, f.Found = ownapi.FindingOK, "new tasks run in the profile "+apparmor.Name
+		f.State, f.Found = api.FindingOK, "new tasks run in the profile "+apparmor.Name
 	case errors.Is(err, apparmor.ErrStacked):
 		f.Found = err.Error() + effect + afterwards + ", once the node has been restarted"
 		f.Fix = installProfiles(program)
 	case !errors.Is(err, apparmor.ErrNotLoaded):
 		f.Found = err.Error() + effect
 	case uid == 0 && !nodeRuns:
-		f.State, f.Found = ownapi.FindingOK, "the node loads the profile "+apparmor.Name+" when it starts"
+		f.State, f.Found = api.FindingOK, "the node loads the profile "+apparmor.Name+" when it starts"
 	case uid == 0:
 		f.Found = err.Error() + effect + ". If the node could not load it, its log says why" + afterwards
 		f.Fix = installProfile(apparmor.Profile, taskProfileFile)

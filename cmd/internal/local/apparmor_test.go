@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/engine/apparmor"
 )
 
 func TestExplainAppArmor(t *testing.T) {
-	const ok, limited, program = ownapi.FindingOK, ownapi.FindingLimited, "/there/meshswarm"
+	const ok, limited, program = api.FindingOK, api.FindingLimited, "/there/meshswarm"
 	const nodeRuns, noNode = true, false
 	tasks, both := installProfile(apparmor.Profile, taskProfileFile), installProfiles(program)
 	for name, c := range map[string]struct {

@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
@@ -69,7 +69,7 @@ func BootCommand(p *command.Program) *cli.Command {
 					"in the unit,\nand its tasks keep running.",
 				Flags: []cli.Flag{flags.String(&dataDir, "data-dir", "Data directory of the node")},
 				Action: thenStatus(func(ctx context.Context) error {
-					if _, err := datadir.LastOwner(dataDir); err != nil && dataDir == command.DefaultDataDir() {
+					if _, err := nodelock.LastOwner(dataDir); err != nil && dataDir == command.DefaultDataDir() {
 						if err := otherDataDir(ctx, p, "boot on"); err != nil {
 							return err
 						}
@@ -115,7 +115,7 @@ func bootOn(ctx context.Context, all []starter, dataDir string) error {
 			return fmt.Errorf("the path %q cannot be used at boot: choose one without quotes, $ and \\", path)
 		}
 	}
-	if _, err := datadir.LastOwner(dataDir); err != nil {
+	if _, err := nodelock.LastOwner(dataDir); err != nil {
 		return fmt.Errorf("no node has run with %s: start it once with `meshswarm up --detach`, or name its data "+
 			"directory with --data-dir", dataDir)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -27,7 +27,7 @@ var errStays = errors.New("the running node stays outside of its unit until the 
 // does nothing without a running node or an enabled unit. If the unit fails, the binary at the path program starts the
 // node in the background again.
 func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved bool, err error) {
-	last, err := datadir.LastOwner(dataDir)
+	last, err := nodelock.LastOwner(dataDir)
 	if err != nil {
 		return false, err
 	}
@@ -54,7 +54,7 @@ func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved 
 }
 
 // checkMovable returns an error if restarting the node in the unit would do harm.
-func checkMovable(ctx context.Context, s systemd, dataDir string, node datadir.Owner) error {
+func checkMovable(ctx context.Context, s systemd, dataDir string, node nodelock.Owner) error {
 	if own := findUnit(ctx, node.PID); own.isMain {
 		return fmt.Errorf("it is the service %s: disable either that or %s", own.name, s.name())
 	}
@@ -69,7 +69,7 @@ func checkMovable(ctx context.Context, s systemd, dataDir string, node datadir.O
 }
 
 // terminate ends the processes of a node, and leaves its tasks running.
-func terminate(ctx context.Context, running datadir.Owner) error {
+func terminate(ctx context.Context, running nodelock.Owner) error {
 	node, err := command.DialHost("unix://" + running.Socket)
 	if err != nil {
 		return err
@@ -102,16 +102,16 @@ func startUnit(ctx context.Context, s systemd, dataDir string) error {
 
 // awaitUnitsNode returns the node that systemd has started, once it answers. Its socket may differ from the one before,
 // because a node that cron has started had no runtime directory.
-func awaitUnitsNode(ctx context.Context, s systemd, dataDir string) (datadir.Owner, error) {
+func awaitUnitsNode(ctx context.Context, s systemd, dataDir string) (nodelock.Owner, error) {
 	ctx, cancel := context.WithTimeout(ctx, unitTimeout)
 	defer cancel()
 	for {
-		if node, _ := datadir.LastOwner(dataDir); node.Runs(ctx) { // the node may be writing the file
+		if node, _ := nodelock.LastOwner(dataDir); node.Runs(ctx) { // the node may be writing the file
 			return node, nil
 		}
 		_, inactive := s.control(ctx, "is-active", "--quiet", s.name())
 		if inactive != nil || ctxtime.Sleep(ctx, 200*time.Millisecond) != nil {
-			return datadir.Owner{}, fmt.Errorf("the node has not started again: its log in %s says why", dataDir)
+			return nodelock.Owner{}, fmt.Errorf("the node has not started again: its log in %s says why", dataDir)
 		}
 	}
 }

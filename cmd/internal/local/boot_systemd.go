@@ -16,8 +16,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
-	glob "github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // unitText is the unit of the packages, for the system and for accounts alike.
@@ -41,7 +41,7 @@ func newSystemd() systemd {
 	s := systemd{booted: err == nil, user: !command.IsRoot(), path: "/etc/systemd/system/" + plainUnit}
 	if s.user {
 		s.path = filepath.Join(xdg.ConfigHome, "systemd", "user", plainUnit)
-		s.label = datadir.FindHome().Label
+		s.label = nodelock.FindHome().Label
 	}
 	return s.withOwnUnit()
 }
@@ -61,7 +61,7 @@ func (s systemd) withOwnUnit() systemd {
 		return s
 	}
 	if found != nil {
-		if last, err := datadir.LastOwner(found[1]); err == nil && !last.Elsewhere {
+		if last, err := nodelock.LastOwner(found[1]); err == nil && !last.Elsewhere {
 			return s
 		}
 	}
@@ -78,7 +78,7 @@ func (s systemd) withUnit(name string) systemd {
 func (s systemd) name() string { return filepath.Base(s.path) }
 
 func (s systemd) isEnabled() bool {
-	links, _ := glob.Glob(filepath.Dir(s.path), "*.wants/"+s.name())
+	links, _ := filesystem.Glob(filepath.Dir(s.path), "*.wants/"+s.name())
 	return len(links) > 0
 }
 
@@ -87,7 +87,7 @@ func (s systemd) isEnabled() bool {
 func (s systemd) text(command []string) string {
 	text := regexp.MustCompile(`ExecStart=.*`).ReplaceAllLiteralString(unitText, "ExecStart="+quoteWords(command, "%%"))
 	name, err := os.Hostname()
-	id := datadir.SystemID()
+	id := nodelock.SystemID()
 	if s.name() != plainUnit && err == nil && id != "" {
 		text = strings.Replace(text, "[Unit]\n", "[Unit]\nConditionHost=|"+name+"\nConditionHost=|"+id+"\n", 1)
 	}

@@ -16,6 +16,6 @@
 //	the machine     neighbours.go recognizes Docker Swarm and Compose; namespaces.go explains why user namespaces
 //	                are closed
 //
-// To add a flag to up, declare it in up.go, and give it a field in agent/node/config/config.go, which also has its default
-// and its check.
+// To add a flag to up, declare it in up.go, and give it a field in agent/node/config/config.go, which also has its
+// default and its check.
 package local

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -103,7 +103,7 @@ func RequestDown(ctx context.Context, node *client.Client, say io.Writer) (warni
 		return "", err
 	}
 	err = reportWaits(ctx, node, say, func() error {
-		stopped, err := ownapi.New(node).Down(ctx)
+		stopped, err := api.New(node).Down(ctx)
 		warning = stopped.Warning
 		return err
 	})
@@ -139,12 +139,12 @@ func reportWaits(ctx context.Context, node *client.Client, say io.Writer, reques
 func waitReason(ctx context.Context, node *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, waitReportInterval)
 	defer cancel()
-	answer, err := ownapi.New(node).Do(ctx, http.MethodGet, "/_ping", nil)
+	answer, err := api.New(node).Do(ctx, http.MethodGet, "/_ping", nil)
 	if err != nil {
 		return ""
 	}
 	defer answer.Body.Close()
-	return answer.Header.Get(ownapi.WaitsHeader)
+	return answer.Header.Get(api.WaitsHeader)
 }
 
 // awaitExit returns when nothing listens on the socket any more.

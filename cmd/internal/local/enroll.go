@@ -22,12 +22,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/durable"
@@ -151,7 +151,7 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 		return err
 	}
 	member := agent.ReadLastMembership(e.o.DataDir)
-	last, _ := datadir.LastOwner(e.o.DataDir) // there may be none
+	last, _ := nodelock.LastOwner(e.o.DataDir) // there may be none
 	runs := last.Runs(ctx)
 	var manager string
 	e.Known = member.NodeID != ""
@@ -351,7 +351,7 @@ func (e *enrolment) join(ctx context.Context, manager string) error {
 	}
 	defer node.Close()
 	nodeState, err := e.awaitState(ctx, node)
-	machine, _ := ownapi.New(node).Machine(ctx) // awaitState reports a node that does not answer
+	machine, _ := api.New(node).Machine(ctx) // awaitState reports a node that does not answer
 	cannotStart := machine.StartError != "" && !machine.Drained && e.o.Availability != swarm.NodeAvailabilityDrain
 	switch {
 	case err != nil:

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
@@ -35,7 +35,7 @@ func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result,
 	if dir, err = filepath.Abs(cmp.Or(dir, command.DefaultDataDir())); err != nil {
 		return result, err
 	}
-	last, err := datadir.LastOwner(dir)
+	last, err := nodelock.LastOwner(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return result, fmt.Errorf("%s is not the data directory of a node of this account: %w", dir, err)
 	}
@@ -75,7 +75,7 @@ func nodeAt(ctx context.Context, socket, dir string) string {
 
 // checkNoMember refuses a machine on which no membership was found in dir, but which may be in a swarm nevertheless.
 // other describes another node on it.
-func checkNoMember(r enroll.Removal, dir string, last datadir.Owner, member agent.LastMembership, other string) error {
+func checkNoMember(r enroll.Removal, dir string, last nodelock.Owner, member agent.LastMembership, other string) error {
 	switch {
 	case member.Err != nil:
 		return fmt.Errorf("its membership cannot be read, so the swarm may need it: %w. To give it up, run `meshswarm "+

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/agent"
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 )
 
@@ -41,7 +41,7 @@ func TestCheckNoMember(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		writeFile(t, filepath.Join(dir, c.file), "damaged")
-		err := checkNoMember(c.r, dir, datadir.Owner{Socket: c.socket}, agent.ReadLastMembership(dir), c.other)
+		err := checkNoMember(c.r, dir, nodelock.Owner{Socket: c.socket}, agent.ReadLastMembership(dir), c.other)
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: %v, want %s", name, err, c.want)
 		}
@@ -50,7 +50,7 @@ func TestCheckNoMember(t *testing.T) {
 
 func TestNodeAt(t *testing.T) {
 	dir := t.TempDir()
-	writeFile(t, dir+"/GET"+ownapi.PathMachine+".json", `{"DataDir":"/srv"}`)
+	writeFile(t, dir+"/GET"+api.PathMachine+".json", `{"DataDir":"/srv"}`)
 	node, err := nodetest.Start(dir+"/s", dir)
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
@@ -53,14 +53,14 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 		forTasks := f.Check == "engine" || f.Check == "runtime"
 		switch {
 		case forTasks && (noTasks || choseRuntime): // doctor does not know these flags
-		case f.State == ownapi.FindingBroken && isNew:
+		case f.State == api.FindingBroken && isNew:
 			// The other steps would not help.
 			e.ForRoot = slices.DeleteFunc(e.ForRoot, func(s enroll.RootStep) bool { return s.For != forNative })
 			if forTasks {
 				text = "it cannot run tasks: " + text + orNoTasks
 			}
 			return errors.New(text)
-		case f.State != ownapi.FindingOK && f.Check == "disk":
+		case f.State != api.FindingOK && f.Check == "disk":
 			e.Notes = append(e.Notes, text)
 		}
 	}
@@ -68,7 +68,7 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 }
 
 // doctor runs `meshswarm doctor` in a new process, because a new AppArmor profile does not apply to running ones.
-func (e *enrolment) doctor(ctx context.Context) (found []ownapi.Finding, err error) {
+func (e *enrolment) doctor(ctx context.Context) (found []api.Finding, err error) {
 	out, err := e.command(ctx, "doctor", "--format=json", "--data-dir="+e.o.DataDir, "--docker-host="+e.o.DockerHost)
 	if notJSON := json.Unmarshal(out, &found); notJSON != nil { // it also exits with an error if a finding is broken
 		return nil, fmt.Errorf("run doctor: %w", cmp.Or(err, notJSON))

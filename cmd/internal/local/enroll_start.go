@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/internal/account"
 )
 
@@ -38,7 +38,7 @@ func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
 		if e.o.Socket == command.DefaultSocket() && logoutWarning(e.o.Socket) != "" {
 			e.o.Socket = command.HomeSocket()
 		}
-		if !datadir.FindHome().IsRegistered() {
+		if !nodelock.FindHome().IsRegistered() {
 			e.undo = append(e.undo, func() error { return leaveHome(e.program) })
 		}
 		_, isNew := os.Stat(e.o.DataDir)
@@ -97,7 +97,7 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 	if reflect.DeepEqual(next.Flags, old.Flags) && next.Program.LogLevel == old.Program.LogLevel {
 		return nil
 	}
-	last, err := datadir.LastOwner(e.o.DataDir)
+	last, err := nodelock.LastOwner(e.o.DataDir)
 	switch {
 	case err != nil:
 		return err
@@ -128,7 +128,7 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 // moveToUnit restarts the node under systemd, unless it runs there already. If it cannot, that is only a note.
 func (e *enrolment) moveToUnit(ctx context.Context, s systemd) error {
 	_, err := moveToUnit(ctx, s, e.program, e.o.DataDir)
-	if node, _ := datadir.LastOwner(e.o.DataDir); node.Runs(ctx) { // its socket may have changed with the move
+	if node, _ := nodelock.LastOwner(e.o.DataDir); node.Runs(ctx) { // its socket may have changed with the move
 		e.o.Socket = node.Socket
 	}
 	if errors.Is(err, errStays) {
@@ -178,7 +178,7 @@ func kills(settings, account string) bool {
 
 // stopNode stops a node that has not joined, and removes it if it is new.
 func (e *enrolment) stopNode(ctx context.Context, isNew bool) error {
-	last, err := datadir.LastOwner(e.o.DataDir)
+	last, err := nodelock.LastOwner(e.o.DataDir)
 	switch {
 	case isNew && err != nil: // only its log is there
 		return os.RemoveAll(e.o.DataDir)

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
 // logName is the log in a node's data directory.
@@ -45,7 +45,7 @@ func newLogFile(most int64, streams ...*os.File) io.Writer {
 func ownLog(dataDir string, background bool) string {
 	own, _ := os.Stderr.Stat()
 	if named, _ := os.Stat(filepath.Join(dataDir, logName)); background || os.SameFile(own, named) {
-		if l, ok := newLogFile(datadir.MaxLog, os.Stderr).(*logFile); ok {
+		if l, ok := newLogFile(nodelock.MaxLog, os.Stderr).(*logFile); ok {
 			return l.path
 		}
 	}
@@ -57,14 +57,14 @@ func ownLog(dataDir string, background bool) string {
 func openLog(stream io.Writer, dataDir, own string) (_ io.Writer, path string, done func()) {
 	path, done = filepath.Join(dataDir, logName), func() {}
 	if own != "" {
-		return newLogFile(datadir.MaxLog, os.Stderr, os.Stdout), own, done
+		return newLogFile(nodelock.MaxLog, os.Stderr, os.Stdout), own, done
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil { // a full disk must not keep a node from starting
 		fmt.Fprintln(stream, "the log is not kept:", err)
 		return stream, path, done
 	}
-	return io.MultiWriter(stream, newLogFile(datadir.MaxLog, f)), path, func() { _ = f.Close() }
+	return io.MultiWriter(stream, newLogFile(nodelock.MaxLog, f)), path, func() { _ = f.Close() }
 }
 
 // Write implements io.Writer.

@@ -19,7 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/swarm"
 )
 
@@ -50,7 +50,7 @@ func RestoreCommand(p *command.Program) *cli.Command {
 			if err := checkOwnDir(dataDir, c.IsSet("data-dir")); err != nil {
 				return err
 			}
-			lock, err := datadir.Lock(c.Context, dataDir, "")
+			lock, err := nodelock.Lock(c.Context, dataDir, "")
 			if err != nil {
 				return err
 			}

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/internal/account"
@@ -33,7 +33,7 @@ const (
 
 // RootSteps returns what root has to do once for the node of a data directory: `node add --sudo` runs these steps, and
 // doctor prints them. found are doctor's other findings. A node with noTasks needs fewer.
-func RootSteps(ctx context.Context, found []ownapi.Finding, dataDir string, noTasks bool) []enroll.RootStep {
+func RootSteps(ctx context.Context, found []api.Finding, dataDir string, noTasks bool) []enroll.RootStep {
 	steps := slices.Concat(findingSteps(found, noTasks), systemdSteps(ctx))
 	if usesBuiltin(found) && !noTasks {
 		steps = append(steps, uidmapStep(dataDir)...)
@@ -42,15 +42,15 @@ func RootSteps(ctx context.Context, found []ownapi.Finding, dataDir string, noTa
 }
 
 // usesBuiltin reports whether doctor has found the built-in engine, or no engine that works.
-func usesBuiltin(found []ownapi.Finding) bool {
-	return slices.ContainsFunc(found, func(f ownapi.Finding) bool {
-		return f.Check == "runtime" || (f.Check == "engine" && f.State == ownapi.FindingBroken)
+func usesBuiltin(found []api.Finding) bool {
+	return slices.ContainsFunc(found, func(f api.Finding) bool {
+		return f.Check == "runtime" || (f.Check == "engine" && f.State == api.FindingBroken)
 	})
 }
 
 // findingSteps picks the fixes among doctor's findings that a node needs: low ports for its sites, and user namespaces
 // and their AppArmor profile if it runs tasks on the built-in engine.
-func findingSteps(found []ownapi.Finding, noTasks bool) (steps []enroll.RootStep) {
+func findingSteps(found []api.Finding, noTasks bool) (steps []enroll.RootStep) {
 	purposes := map[string]string{"published ports": forPorts}
 	if usesBuiltin(found) && !noTasks {
 		purposes["user namespaces"] = forNative
@@ -134,7 +134,7 @@ func MissingControllers(list string) []string {
 // uidmapStep returns the step that installs newuidmap, which lets the account use its range of user IDs. Only Debian's
 // family lacks it. A node that has run keeps its emulated users, because real ones would change the owners of its data.
 func uidmapStep(dataDir string) []enroll.RootStep {
-	if _, err := datadir.LastOwner(dataDir); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := nodelock.LastOwner(dataDir); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if isInstalled("newuidmap") || !isInstalled("apt-get") {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -16,10 +16,10 @@ import (
 var ada = &user.User{Uid: "1000", Username: "ada"}
 
 func TestFindingSteps(t *testing.T) {
-	profile := ownapi.Finding{Check: "user namespaces", Fix: "echo … | sudo tee", ForRoot: true}
-	port := ownapi.Finding{Check: "published ports", Fix: "sudo sysctl", ForRoot: true}
-	tasks := ownapi.Finding{Check: appArmorCheck, Fix: "sudo apparmor_parser", ForRoot: true}
-	others := []ownapi.Finding{
+	profile := api.Finding{Check: "user namespaces", Fix: "echo … | sudo tee", ForRoot: true}
+	port := api.Finding{Check: "published ports", Fix: "sudo sysctl", ForRoot: true}
+	tasks := api.Finding{Check: appArmorCheck, Fix: "sudo apparmor_parser", ForRoot: true}
+	others := []api.Finding{
 		profile, tasks, port, port, {Check: "UDP buffers", Fix: "sudo more"},
 		{Check: "published ports", Fix: "free it: sudo ss -ltp shows its program"},
 	}
@@ -37,7 +37,7 @@ func TestFindingSteps(t *testing.T) {
 		{"runtime", "limited", true, want[2:]},
 		{"engine", "ok", false, want[2:]},
 	} {
-		found := append(others, ownapi.Finding{Check: c.check, State: c.state})
+		found := append(others, api.Finding{Check: c.check, State: c.state})
 		if diff := cmp.Diff(c.want, findingSteps(found, c.noTasks)); diff != "" {
 			t.Errorf("%s is %s, without tasks %v:\n%s", c.check, c.state, c.noTasks, diff)
 		}

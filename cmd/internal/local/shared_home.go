@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
-	nodeprogram "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
@@ -21,9 +21,9 @@ import (
 // What a command may do with the data directory of another machine's stopped node.
 const takeOver, leaveAlone = true, false
 
-// lastOwner is datadir.LastOwner, and finds the machine of an unclaimed node by the name that it had in its swarm.
-func lastOwner(dir string) (datadir.Owner, error) {
-	last, err := datadir.LastOwner(dir)
+// lastOwner is nodelock.LastOwner, and finds the machine of an unclaimed node by the name that it had in its swarm.
+func lastOwner(dir string) (nodelock.Owner, error) {
+	last, err := nodelock.LastOwner(dir)
 	if last.Unclaimed {
 		here, _ := os.Hostname()
 		last.Machine.Name = agent.ReadLastMembership(dir).Hostname
@@ -67,7 +67,7 @@ func checkMachine(p *command.Program, o *UpOptions, namesDir bool) error {
 	if err == nil || namesDir {
 		return nil
 	}
-	if stopped := datadir.FindHome().StoppedElsewhere(); len(stopped) > 0 {
+	if stopped := nodelock.FindHome().StoppedElsewhere(); len(stopped) > 0 {
 		fmt.Fprintf(p.Err, "note: this machine gets a new node. The home directory also has stopped nodes of other "+
 			"machines, which --data-dir would take over: %s\n", strings.Join(stopped, ", "))
 	}
@@ -84,7 +84,7 @@ func checkNotMoved(dir string, isRoot bool) error {
 }
 
 // movedError refuses a stopped node of which it is unknown whether its machine still has it.
-func movedError(dir string, last datadir.Owner) error {
+func movedError(dir string, last nodelock.Owner) error {
 	return fmt.Errorf("the node of %s has last run on %s, which may share this directory: start the node there, and "+
 		"repeat this command, which then creates a separate node. If that machine is gone, or has become this one, "+
 		"continue its node here with `meshswarm up --detach --data-dir %s`", dir, last.Where(), output.ShellWord(dir))
@@ -102,7 +102,7 @@ type takeOverBy struct {
 }
 
 // announceTakeOver says that this machine continues the node of another, or refuses that if a new node was meant.
-func announceTakeOver(out io.Writer, dir string, last datadir.Owner, by takeOverBy) error {
+func announceTakeOver(out io.Writer, dir string, last nodelock.Owner, by takeOverBy) error {
 	if by.mayBeShared && !by.namesDir {
 		return movedError(dir, last)
 	}
@@ -139,13 +139,13 @@ func startedForOtherMachine(dataDir string) bool {
 	if !starter.isWrittenFor(dataDir) {
 		return false
 	}
-	last, _ := datadir.LastOwner(dataDir)
+	last, _ := nodelock.LastOwner(dataDir)
 	return starter.path != s.path || last.Elsewhere
 }
 
 // sharers describes the other machines that may run the binary at a path; "" if there are none.
 func sharers(program string) string {
-	names := datadir.FindHome().OtherMachines()
+	names := nodelock.FindHome().OtherMachines()
 	home, _ := os.UserHomeDir()
 	inHome := strings.HasPrefix(program, home+"/")
 	if len(names) == 0 || (!inHome && !filesystem.OnNetwork(program)) {
@@ -161,8 +161,8 @@ func checkSharedProgram(installed, sent string) error {
 	if others == "" || filepath.Base(sent) == "meshswarm" {
 		return nil
 	}
-	old, err := nodeprogram.Sum(installed)
-	if sum, _ := nodeprogram.Sum(sent); err != nil || sum == old {
+	old, err := binary.Sum(installed)
+	if sum, _ := binary.Sum(sent); err != nil || sum == old {
 		return nil
 	}
 	return fmt.Errorf("it needs another binary than %s, which %s use: upgrade their nodes to that binary, or install "+
@@ -176,7 +176,7 @@ const pinsDir = ".meshswarm.running"
 
 // pinProgram links this process's binary into pinsDir, and removes this machine's links that it no longer needs.
 func pinProgram() error {
-	label := datadir.FindHome().Label
+	label := nodelock.FindHome().Label
 	program, err := os.Executable()
 	if err != nil || label == "" || !filesystem.OnNetwork(program) {
 		return err
@@ -219,7 +219,7 @@ func pinsOf(label, program string) (pins []string) {
 
 // leaveHome removes this machine's record and links from a shared home, when its last node is gone.
 func leaveHome(program string) error {
-	home := datadir.FindHome()
+	home := nodelock.FindHome()
 	if home.Label == "" {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
 func TestUpNotesAMovedNode(t *testing.T) {
@@ -32,7 +32,7 @@ func TestUpNotesAMovedNode(t *testing.T) {
 }
 
 func TestJoinWithAMovedNode(t *testing.T) {
-	last := datadir.Owner{Machine: datadir.Machine{Name: "h1"}, Moved: true}
+	last := nodelock.Owner{Machine: nodelock.Machine{Name: "h1"}, Moved: true}
 	for by, want := range map[takeOverBy]string{
 		{attended: true}:                    "note: this machine takes over",
 		{namesDir: true}:                    "choose another --data-dir",

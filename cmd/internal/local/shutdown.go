@@ -14,7 +14,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -34,7 +34,7 @@ type shutdownWatch struct {
 	// pid is the node's process, which is the agent's parent.
 	pid int
 
-	lastRisk  atomic.Value // a string, as in ownapi.NodeStats.ShutdownRisk
+	lastRisk  atomic.Value // a string, as in api.NodeStats.ShutdownRisk
 	announced atomic.Bool
 }
 
@@ -47,7 +47,7 @@ func (w *shutdownWatch) run(ctx context.Context, stopNode func()) {
 	for warned := false; ; {
 		risk := findUnit(ctx, w.pid).shutdownRisk()
 		w.lastRisk.Store(risk)
-		if risk == ownapi.ShutdownUnordered {
+		if risk == api.ShutdownUnordered {
 			err := awaitShutdown(ctx)
 			if err == nil {
 				w.announced.Store(true)
@@ -168,7 +168,7 @@ func ShutdownFinding(ctx context.Context, pid int) (found, fix string) {
 	switch risk := u.shutdownRisk(); {
 	case risk == "":
 		return "", ""
-	case risk == ownapi.ShutdownUnordered:
+	case risk == api.ShutdownUnordered:
 		found = "the node runs in " + u.name + ", for which a shutdown does not wait: the network may be gone " +
 			"before its final snapshots are sent"
 		fix = moveIt

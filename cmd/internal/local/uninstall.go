@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	nodeprogram "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
@@ -58,7 +58,7 @@ func UninstallCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			last, err := datadir.LastOwner(dir)
+			last, err := nodelock.LastOwner(dir)
 			if err != nil && (c.IsSet("data-dir") || !errors.Is(err, fs.ErrNotExist)) {
 				return fmt.Errorf("%s is not the data directory of a node of this account: %w", dir, err)
 			}
@@ -80,7 +80,7 @@ func UninstallCommand(p *command.Program) *cli.Command {
 }
 
 // uninstall removes the node of a data directory, if one has ever run there, and the binary.
-func uninstall(ctx context.Context, p *command.Program, dir string, last datadir.Owner, how removal) error {
+func uninstall(ctx context.Context, p *command.Program, dir string, last nodelock.Owner, how removal) error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find this binary: %w", err)
@@ -133,7 +133,7 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 	printRootLeftovers(p)
 	if machines != "" {
 		fmt.Fprintf(p.Out, "The binary stays for %s. If one of them is gone, delete its file in %s.\n", machines,
-			datadir.FindHome().MachinesDir())
+			nodelock.FindHome().MachinesDir())
 		return nil
 	}
 	return removeProgram(ctx, p, self, files)
@@ -164,7 +164,7 @@ func otherDataDir(ctx context.Context, p *command.Program, command string) error
 func dataDirOf(ctx context.Context, node *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
 	defer cancel()
-	machine, _ := ownapi.New(node).Machine(ctx)
+	machine, _ := api.New(node).Machine(ctx)
 	return machine.DataDir
 }
 
@@ -181,7 +181,7 @@ func nodePlan(dir string, member agent.LastMembership, volumes bool) []string {
 	return plan
 }
 
-func removeNode(ctx context.Context, p *command.Program, dir string, last datadir.Owner, how removal) error {
+func removeNode(ctx context.Context, p *command.Program, dir string, last nodelock.Owner, how removal) error {
 	if last.Runs(ctx) {
 		node, err := command.DialHost("unix://" + last.Socket)
 		if err != nil {
@@ -195,7 +195,7 @@ func removeNode(ctx context.Context, p *command.Program, dir string, last datadi
 			return err
 		}
 	}
-	lock, err := datadir.Lock(ctx, dir, last.Socket)
+	lock, err := nodelock.Lock(ctx, dir, last.Socket)
 	if err != nil {
 		return err
 	}
@@ -262,7 +262,7 @@ func removeProgram(ctx context.Context, p *command.Program, self string, files [
 			return err
 		}
 	}
-	switch manager := nodeprogram.PackageManager(ctx, self); {
+	switch manager := binary.PackageManager(ctx, self); {
 	case len(files) > 0:
 		fmt.Fprintf(p.Out, "%s is removed.\n", self)
 	case manager != "":

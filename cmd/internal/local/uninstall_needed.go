@@ -16,7 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
 // demotionTime is how long uninstall waits for a demoted manager to become a worker.
@@ -24,7 +24,7 @@ const demotionTime = 20 * time.Second
 
 // checkNotNeeded refuses to remove a manager that other nodes rely on. A stopped manager still counts when the others
 // need a majority.
-func checkNotNeeded(ctx context.Context, dir string, last datadir.Owner, member agent.LastMembership) error {
+func checkNotNeeded(ctx context.Context, dir string, last nodelock.Owner, member agent.LastMembership) error {
 	const (
 		start    = "start it (`meshswarm up --detach`), "
 		locked   = "this node is a locked manager, which others may need for their majority: "
@@ -96,7 +96,7 @@ func awaitDemotion(ctx context.Context, node *client.Client, dir, id string) boo
 
 // otherNode describes a node that needs the binary at the path program, other than the node of dir; "" if none is
 // known. Among stopped nodes, only the one in the default data directory can be found.
-func otherNode(program, dir string, last datadir.Owner) string {
+func otherNode(program, dir string, last nodelock.Owner) string {
 	if _, err := os.Stat(filepath.Join(command.DefaultDataDir(), "node.json")); err == nil &&
 		dir != command.DefaultDataDir() {
 		return "the node of " + command.DefaultDataDir()

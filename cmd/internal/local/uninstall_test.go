@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/agent"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 )
 
@@ -21,7 +21,7 @@ func TestStoppedManagerIsNeeded(t *testing.T) {
 		{Manager: true, Managers: 2, Nodes: 3}: "one of 2 managers",
 		{Manager: true, Locked: true}:          "a locked manager",
 	} {
-		err := checkNotNeeded(t.Context(), "/my node", datadir.Owner{Socket: "/its socket"}, member)
+		err := checkNotNeeded(t.Context(), "/my node", nodelock.Owner{Socket: "/its socket"}, member)
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%+v: %v, want %s", member, err, want)
 		}
@@ -55,7 +55,7 @@ func TestRunningManagerIsNeeded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = checkNotNeeded(t.Context(), dir, datadir.Owner{Socket: dir + "/s", Locked: true},
+		err = checkNotNeeded(t.Context(), dir, nodelock.Owner{Socket: dir + "/s", Locked: true},
 			agent.LastMembership{NodeID: "n1", Manager: true, Managers: c.managers})
 		node.Stop()
 		if !strings.Contains(fmt.Sprint(err), c.want) {

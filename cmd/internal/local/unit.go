@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // leastStopTime is what a node needs at a shutdown to stop its tasks and send their final snapshots. It is systemd's
@@ -51,13 +51,13 @@ func findUnit(ctx context.Context, pid int) unit {
 	return u
 }
 
-// shutdownRisk is ownapi.NodeStats.ShutdownRisk for a node in the unit.
+// shutdownRisk is api.NodeStats.ShutdownRisk for a node in the unit.
 func (u unit) shutdownRisk() string {
 	switch {
 	case u.isPassedOver:
-		return ownapi.ShutdownUnordered
+		return api.ShutdownUnordered
 	case u.hastyUnit != "":
-		return ownapi.ShutdownHasty
+		return api.ShutdownHasty
 	}
 	return ""
 }

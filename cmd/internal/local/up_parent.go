@@ -13,11 +13,11 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/node/parent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 )
 
-// becomeParent locks the data directory, and turns this process into the node's parent (agent/node/parent), which starts
-// the agent with these options. It returns only after an error.
+// becomeParent locks the data directory, and turns this process into the node's parent (agent/node/parent), which
+// starts the agent with these options. It returns only after an error.
 func becomeParent(ctx context.Context, p *command.Program, o *UpOptions) error {
 	report := newReport(o.readyFD)
 	defer report.close()
@@ -33,7 +33,7 @@ func (o *UpOptions) execParent(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("find this binary: %w", err)
 	}
-	lock, err := datadir.Lock(ctx, o.DataDir, o.Socket)
+	lock, err := nodelock.Lock(ctx, o.DataDir, o.Socket)
 	if err != nil {
 		return o.explainLockError(err)
 	}
@@ -73,7 +73,7 @@ func (o *UpOptions) explainLockError(lockErr error) error {
 	if o.Join == "" {
 		return lockErr
 	}
-	by, err := datadir.LastOwner(o.DataDir)
+	by, err := nodelock.LastOwner(o.DataDir)
 	if err != nil || !by.Locked || by.Elsewhere {
 		return lockErr
 	}

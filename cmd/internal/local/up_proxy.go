@@ -9,14 +9,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	proxyurl "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 // checkProxy refuses to start a new node with an HTTPS_PROXY whose password is not escaped. A node that has run must
 // start again, so for it the variable is removed from the environment. So is HTTP_PROXY, which only builds use.
 func checkProxy(p *command.Program, o *UpOptions) error {
 	for _, name := range []string{"HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"} {
-		err := proxyurl.CheckURL(os.Getenv(name))
+		err := proxyenv.CheckURL(os.Getenv(name))
 		if err == nil {
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	proxyurl "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 )
 
 func TestUnescapedProxyPassword(t *testing.T) {
@@ -35,7 +35,7 @@ func TestUnescapedProxyPassword(t *testing.T) {
 			err := checkProxy(&command.Program{Err: &out}, o)
 			_, isSet := os.LookupEnv(c.variable)
 			warns := strings.Contains(out.String(), "percent-encode")
-			if errors.Is(err, proxyurl.ErrUnescaped) != c.isRefused || isSet == c.isIgnored || warns != c.isIgnored {
+			if errors.Is(err, proxyenv.ErrUnescaped) != c.isRefused || isSet == c.isIgnored || warns != c.isIgnored {
 				t.Errorf("%v, still set: %t, output %q", err, isSet, &out)
 			}
 			if err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
@@ -49,7 +49,7 @@ func runUp(ctx context.Context, p *command.Program, o *UpOptions, node NodeFunc,
 	defer closeLog()
 	o.LogFile = logPath
 	log := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: allowlist.LogAttr}))
-	if err := errors.Join(datadir.FindHome().Register(), pinProgram()); err != nil {
+	if err := errors.Join(nodelock.FindHome().Register(), pinProgram()); err != nil {
 		log.Warn("other machines with this home directory may not notice this node", "err", err)
 	}
 

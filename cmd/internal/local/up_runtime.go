@@ -6,7 +6,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -14,7 +14,7 @@ import (
 // stopForRuntime stops a running node with its tasks, if these options change its runtime and it can start with them.
 // If systemd runs the node, it also restarts the unit, and reports started. Otherwise the caller starts it.
 func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (started bool, err error) {
-	last, err := datadir.LastOwner(o.DataDir)
+	last, err := nodelock.LastOwner(o.DataDir)
 	if o.OCIRuntime == "" || err != nil {
 		return false, nil
 	}
@@ -41,7 +41,7 @@ func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (star
 	if err := awaitExit(ctx, node); err != nil || !inUnit {
 		return false, err
 	}
-	lock, err := datadir.Lock(ctx, o.DataDir, o.Socket)
+	lock, err := nodelock.Lock(ctx, o.DataDir, o.Socket)
 	if err != nil {
 		return false, err
 	}

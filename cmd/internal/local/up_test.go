@@ -16,7 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
@@ -91,7 +91,7 @@ func TestUpWithAnotherHost(t *testing.T) {
 		// Not through the command, whose default directory is the machine's if the test runs as root.
 		c, o := cli.NewContext(nil, flag.NewFlagSet("up", flag.ContinueOnError), nil), NewUpOptions()
 		o.DataDir = t.TempDir()
-		failedStart, err := datadir.Lock(t.Context(), o.DataDir, o.Socket)
+		failedStart, err := nodelock.Lock(t.Context(), o.DataDir, o.Socket)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 )
 
@@ -123,7 +123,7 @@ func (a *answer) printPart(lines *logs.Decoder) error {
 			return &breakError{err}
 		}
 		if a.began.IsZero() { // a manager that begins without its time also ignores parts of the query
-			return ownapi.ErrOldSwarm
+			return api.ErrOldSwarm
 		}
 		if err == io.EOF {
 			return nil

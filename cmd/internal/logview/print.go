@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -32,7 +32,7 @@ const (
 // ErrBreaks is the error for a log that ends before its last line.
 var ErrBreaks = errors.New("the log ended early: the node stopped, was upgraded, or is no longer reachable")
 
-// Manager answers searches. It is an ownapi.Client, which may reach another manager with each request.
+// Manager answers searches. It is an api.Client, which may reach another manager with each request.
 type Manager interface {
 	Logs(ctx context.Context, stack string, query url.Values) (io.ReadCloser, error)
 }
@@ -143,7 +143,7 @@ func (p *Printer) askAgain(ctx context.Context, m Manager, failure error) (*answ
 
 // isRefusal reports whether a manager has given an answer that waiting will not change.
 func isRefusal(err error) bool {
-	status := ownapi.StatusOf(err)
+	status := api.StatusOf(err)
 	return status >= http.StatusBadRequest && status <= http.StatusNotFound
 }
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
@@ -56,7 +56,7 @@ func (m *managers) Logs(ctx context.Context, stack string, values url.Values) (i
 	case "away":
 		return nil, errors.New("nothing listens")
 	case "denied":
-		return nil, &ownapi.Error{Code: http.StatusForbidden, Message: "the user was removed"}
+		return nil, &api.Error{Code: http.StatusForbidden, Message: "the user was removed"}
 	}
 	m.write()
 	q, err := logs.ParseQuery(stack, values)
@@ -130,7 +130,7 @@ func TestFollowSurvivesItsManager(t *testing.T) {
 		"frozen":            {fates: "frozen,done", to: 10, passing: 1},
 		"a tail":            {fates: "killed,killed,done", tail: new(3), from: 2, to: 15},
 		"a tail breaks off": {fates: "killed early,done", tail: new(3), from: 2, to: 10},
-		"an old swarm":      {fates: "too old", failure: ownapi.ErrOldSwarm.Error()},
+		"an old swarm":      {fates: "too old", failure: api.ErrOldSwarm.Error()},
 		"the user is gone":  {fates: "stops,denied", to: 5, failure: "the user was removed"},
 		"none comes back":   {fates: "killed,away", to: 5, passing: -1, failure: "for 10 minutes: nothing listens"},
 		"none was there":    {fates: "away,done", failure: "nothing listens"},

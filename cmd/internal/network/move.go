@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -36,7 +36,7 @@ func moveIngressCommand(p *command.Program) *cli.Command {
 
 func moveIngress(ctx context.Context, p *command.Program, node *client.Client, subnet string) error {
 	for said := ""; ; {
-		m, err := ownapi.New(node).MoveIngress(ctx, subnet)
+		m, err := api.New(node).MoveIngress(ctx, subnet)
 		if err != nil {
 			return err
 		}

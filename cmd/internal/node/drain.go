@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -89,7 +89,7 @@ func askDrain(ctx context.Context, node *client.Client, name string) (undrained,
 	if err != nil {
 		return undrained{}, err
 	}
-	stats, err := ownapi.New(node).Stats(ctx)
+	stats, err := api.New(node).Stats(ctx)
 	if err != nil {
 		return undrained{}, err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -136,7 +136,7 @@ TLS Info:
 
 // pathsFrom returns, by node ID, how node reaches the node id, or all other nodes if id is empty.
 func pathsFrom(ctx context.Context, node *client.Client, id string) (map[string]string, error) {
-	peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{Node: id})
+	peers, err := api.New(node).Peers(ctx, api.ProbeOptions{Node: id})
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +148,7 @@ func pathsFrom(ctx context.Context, node *client.Client, id string) (map[string]
 }
 
 // PathTo says how a peer is reached: "direct", "through MANAGER", "none" or "down".
-func PathTo(p ownapi.PeerProbe) string {
+func PathTo(p api.PeerProbe) string {
 	switch {
 	case p.Err != "" && p.Down:
 		return "down"

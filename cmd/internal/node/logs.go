@@ -7,10 +7,10 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	datadir "github.com/meshswarm/meshswarm/cmd/internal/nodelock"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
 
@@ -32,13 +32,13 @@ func logsCommand(p *command.Program) *cli.Command {
 			if _, err := node.Ping(c.Context); err != nil {
 				return err
 			}
-			log, err := ownapi.New(node).NodeLog(c.Context, c.Args().First(), tail, follow)
+			log, err := api.New(node).NodeLog(c.Context, c.Args().First(), tail, follow)
 			if err != nil {
 				return err
 			}
 			defer log.Close()
 			lines := bufio.NewScanner(log)
-			for lines.Buffer(nil, datadir.MaxLog); lines.Scan(); {
+			for lines.Buffer(nil, nodelock.MaxLog); lines.Scan(); {
 				fmt.Fprintln(p.Out, lines.Text())
 			}
 			switch {

@@ -14,7 +14,7 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
@@ -262,7 +262,7 @@ const (
 // dataOn returns warnings about the data that exists only on one node. It returns none if the manager cannot be asked.
 // For a volume that the drain moves by itself, it returns only a note.
 func dataOn(ctx context.Context, node *client.Client, name string, draining bool) (warnings []string) {
-	stats, err := ownapi.New(node).Stats(ctx)
+	stats, err := api.New(node).Stats(ctx)
 	if err != nil || len(stats.Volumes)+len(stats.VolumeSets)+len(stats.Paths) == 0 {
 		return nil
 	}
@@ -290,7 +290,7 @@ func dataOn(ctx context.Context, node *client.Client, name string, draining bool
 }
 
 // withoutSet removes a set and its volumes from stats.
-func withoutSet(stats ownapi.Stats, set *state.VolumeSet) ownapi.Stats {
+func withoutSet(stats api.Stats, set *state.VolumeSet) api.Stats {
 	stats.VolumeSets = slices.DeleteFunc(stats.VolumeSets, func(s *state.VolumeSet) bool { return s == set })
 	stats.Volumes = slices.DeleteFunc(stats.Volumes, func(v state.ServiceVolume) bool {
 		return slices.Contains(set.Volumes, v.Name)

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
@@ -60,7 +60,7 @@ func newOnlyCopy(s *state.VolumeSet, keeper string, holderIsUp bool) *onlyCopy {
 }
 
 // findOnlyCopy returns a volume set whose only copy is on a node, or nil. It prefers a set that is being copied.
-func findOnlyCopy(ctx context.Context, api *client.Client, id string, sets []*state.VolumeSet) (*onlyCopy, error) {
+func findOnlyCopy(ctx context.Context, own *client.Client, id string, sets []*state.VolumeSet) (*onlyCopy, error) {
 	var found *onlyCopy
 	for _, s := range sets {
 		if found != nil && found.obstacle == "" {
@@ -69,7 +69,7 @@ func findOnlyCopy(ctx context.Context, api *client.Client, id string, sets []*st
 		if !hasOnlyCopy(s, id) {
 			continue
 		}
-		holder, _, err := api.NodeInspectWithRaw(ctx, s.Holder)
+		holder, _, err := own.NodeInspectWithRaw(ctx, s.Holder)
 		if err != nil && !errdefs.IsNotFound(err) {
 			return nil, err
 		}
@@ -94,7 +94,7 @@ func (c *onlyCopy) Error() string {
 // onlyCopiesOn returns a warning for each replicated volume whose only copy is on a node. Like dataOn, it ignores
 // errors, which the removal then reports.
 func onlyCopiesOn(ctx context.Context, c *client.Client, name string) (warnings []string) {
-	stats, err := ownapi.New(c).Stats(ctx)
+	stats, err := api.New(c).Stats(ctx)
 	if err != nil || len(stats.VolumeSets) == 0 {
 		return nil
 	}

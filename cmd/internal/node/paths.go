@@ -12,7 +12,7 @@ import (
 
 	"github.com/fvbommel/sortorder"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
@@ -24,7 +24,7 @@ func ShowPaths(ctx context.Context, p *command.Program, asJSON bool) error {
 		return err
 	}
 	defer node.Close()
-	peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{Measure: true})
+	peers, err := api.New(node).Peers(ctx, api.ProbeOptions{Measure: true})
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func ShowPaths(ctx context.Context, p *command.Program, asJSON bool) error {
 	return printPaths(p, peers)
 }
 
-func printPaths(p *command.Program, peers []ownapi.PeerProbe) error {
+func printPaths(p *command.Program, peers []api.PeerProbe) error {
 	if len(peers) == 0 {
 		fmt.Fprintln(p.Out, "There are no other nodes.")
 		return nil
@@ -78,7 +78,7 @@ func printPaths(p *command.Program, peers []ownapi.PeerProbe) error {
 }
 
 // pathHint says what would make the path to a node direct; "" if there is nothing to do.
-func pathHint(p ownapi.PeerProbe) string {
+func pathHint(p api.PeerProbe) string {
 	port := "UDP port " + p.Addr[strings.LastIndex(p.Addr, ":")+1:]
 	behind := func(nat string) bool { return nat != "" && nat != "none" }
 	switch path := PathTo(p); {

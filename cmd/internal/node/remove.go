@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -215,7 +215,7 @@ func (r *removing) checkData(ctx context.Context, n swarm.Node) error {
 	if r.force {
 		return nil
 	}
-	data, err := enroll.LoneData(ctx, ownapi.New(r.swarm), n.ID)
+	data, err := enroll.LoneData(ctx, api.New(r.swarm), n.ID)
 	if err != nil || len(data) == 0 {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -28,7 +28,7 @@ func Command(p *command.Program) *cli.Command {
 }
 
 func addCommand(p *command.Program) *cli.Command {
-	spec := ownapi.WebhookSpec{Type: state.WebhookJSON, Grace: state.DefaultGrace}
+	spec := api.WebhookSpec{Type: state.WebhookJSON, Grace: state.DefaultGrace}
 	return &cli.Command{
 		Name: "add", Usage: "Add a webhook, whose address is read from the standard input", ArgsUsage: "NAME -",
 		Description: "The webhook is notified when an error or warning of `meshswarm status` begins, and when it is " +
@@ -61,7 +61,7 @@ func addCommand(p *command.Program) *cli.Command {
 			if err := spec.Webhook().Check(); err != nil {
 				return err
 			}
-			if _, err := ownapi.New(node).CreateWebhook(c.Context, spec); err != nil {
+			if _, err := api.New(node).CreateWebhook(c.Context, spec); err != nil {
 				return err
 			}
 			fmt.Fprintln(p.Out, spec.Name)
@@ -79,7 +79,7 @@ func listCommand(p *command.Program) *cli.Command {
 			flags.Bool(&list.Quiet, "quiet,q", "Print only the names"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			all, err := ownapi.New(node).Webhooks(c.Context)
+			all, err := api.New(node).Webhooks(c.Context)
 			if err != nil {
 				return err
 			}
@@ -88,7 +88,7 @@ func listCommand(p *command.Program) *cli.Command {
 				"Created": "CREATED", "Status": formatter.StatusHeader,
 			}}}
 			return output.Table(list.Formatter(p, webhookTable, ""), header, all,
-				func(w ownapi.Webhook) formatter.SubContext { return &webhookRow{w: w} })
+				func(w api.Webhook) formatter.SubContext { return &webhookRow{w: w} })
 		}),
 	}
 }
@@ -96,7 +96,7 @@ func listCommand(p *command.Program) *cli.Command {
 // webhookRow has the columns of notify ls; its methods are the fields of --format.
 type webhookRow struct {
 	formatter.HeaderContext
-	w ownapi.Webhook
+	w api.Webhook
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -132,7 +132,7 @@ func removeCommand(p *command.Program) *cli.Command {
 				if err := state.CheckWebhookName(name); err != nil {
 					return err
 				}
-				return ownapi.New(node).RemoveWebhook(c.Context, name)
+				return api.New(node).RemoveWebhook(c.Context, name)
 			})
 		}),
 	}
@@ -146,7 +146,7 @@ func testCommand(p *command.Program) *cli.Command {
 			if err := state.CheckWebhookName(name); err != nil {
 				return err
 			}
-			if err := ownapi.New(node).TestWebhook(c.Context, name); err != nil {
+			if err := api.New(node).TestWebhook(c.Context, name); err != nil {
 				return err
 			}
 			fmt.Fprintf(p.Out, "Webhook %s has accepted the message.\n", name)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -39,7 +39,7 @@ func TestLaptopPathHasOneRemedy(t *testing.T) {
 		}
 		var report Report
 		_, err := compose.Load(t.Context(), compose.Source{
-			Files: []string{file}, Stack: "s", Rules: specs.Rules{},
+			Files: []string{file}, Stack: "s", Rules: validate.Rules{},
 			Machine: compose.Machine{System: "darwin", Remote: true},
 			Adapt:   func(p *compose.Project) { report, _ = Adapt(p, swarmWithPaths(p, "")) },
 		})
@@ -84,7 +84,7 @@ func TestPlanNamesRestrictions(t *testing.T) {
 				}
 				report, refused = Adapt(p, s)
 			}
-			from := compose.Source{Files: []string{file}, Stack: "s", Rules: specs.Rules{}, Adapt: adapt}
+			from := compose.Source{Files: []string{file}, Stack: "s", Rules: validate.Rules{}, Adapt: adapt}
 			if _, err := compose.Load(t.Context(), from); err != nil || refused != nil {
 				t.Fatal(err, refused)
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // On a node, project paths stay bind mounts, because other programs there may renew them. A task sees an edit at once,
@@ -56,7 +56,7 @@ func (a *adapter) followEdits(p *place) {
 		for _, target := range slices.Sorted(maps.Keys(digests)) {
 			pairs = append(pairs, target+"="+digests[target])
 		}
-		c.Labels[checkout.LabelBoundFiles] = strings.Join(pairs, ",")
+		c.Labels[projectfiles.LabelBoundFiles] = strings.Join(pairs, ",")
 	}
 }
 
@@ -73,10 +73,10 @@ func (a *adapter) isEditedSinceUpdate(p *place, b compose.Bind) bool {
 	return slices.ContainsFunc(a.ownFiles(p), func(f ownFile) bool { return f.edited.After(updated) })
 }
 
-// boundFiles returns the digests in checkout.LabelBoundFiles, by target.
+// boundFiles returns the digests in projectfiles.LabelBoundFiles, by target.
 func boundFiles(labels map[string]string) map[string]string {
 	digests := map[string]string{}
-	for pair := range strings.SplitSeq(labels[checkout.LabelBoundFiles], ",") {
+	for pair := range strings.SplitSeq(labels[projectfiles.LabelBoundFiles], ",") {
 		if i := strings.LastIndexByte(pair, '='); i > 0 {
 			digests[pair[:i]] = pair[i+1:]
 		}
@@ -112,7 +112,7 @@ func (a *adapter) describeFiles(source string) (lines []string) {
 	t := a.newTree()
 	t.isHidden = func(string) bool { return false }
 	t.maxSize, t.maxEntries = state.MaxArchive, state.MaxArchiveEntries
-	if t.read(a.Dir, source, checkout.Top) != nil {
+	if t.read(a.Dir, source, projectfiles.Top) != nil {
 		return nil
 	}
 	for _, e := range t.entries {

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A path that stays a bind mount does not get the files of a laptop or of CI. So a deploy from there compares its files
@@ -34,7 +34,7 @@ var (
 // TaskFiles reads the files of a running task. It is safe for concurrent use.
 type TaskFiles interface {
 	// Entry describes a path, or returns fs.ErrNotExist. It hashes a file only if that has the given size.
-	Entry(path string, size int64) (checkout.Entry, error)
+	Entry(path string, size int64) (projectfiles.Entry, error)
 	Close() error
 }
 
@@ -211,7 +211,7 @@ func (f ownFile) isEdit(task TaskFiles, at string) (bool, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return f.info != nil, nil
-	case err != nil, theirs.Kind != checkout.File:
+	case err != nil, theirs.Kind != projectfiles.File:
 		return false, err
 	case f.info == nil:
 		return true, nil
@@ -225,6 +225,6 @@ func (f ownFile) isEdit(task TaskFiles, at string) (bool, error) {
 	}
 	defer content.Close()
 
-	hash, err := checkout.Hash(content)
+	hash, err := projectfiles.Hash(content)
 	return err == nil && hash != theirs.Hash, err
 }

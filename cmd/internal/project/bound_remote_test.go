@@ -12,7 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // renewed is when the node has written its files.
@@ -23,7 +23,7 @@ type taskFiles map[string]string
 
 func (f taskFiles) Close() error { return nil }
 
-func (f taskFiles) Entry(path string, _ int64) (e checkout.Entry, err error) {
+func (f taskFiles) Entry(path string, _ int64) (e projectfiles.Entry, err error) {
 	content, exists := f[path]
 	if !exists {
 		return e, fs.ErrNotExist
@@ -33,12 +33,12 @@ func (f taskFiles) Entry(path string, _ int64) (e checkout.Entry, err error) {
 		return e, fs.ErrPermission
 	}
 
-	e.Kind = checkout.File
+	e.Kind = projectfiles.File
 	e.Modified = renewed.Unix()
 	if strings.HasPrefix(content, "later") {
 		e.Modified = time.Now().Add(time.Hour).Unix()
 	}
-	e.Hash, err = checkout.Hash(strings.NewReader(content))
+	e.Hash, err = projectfiles.Hash(strings.NewReader(content))
 	return e, err
 }
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -67,7 +67,7 @@ func TestNoteOfCapabilities(t *testing.T) {
 				}
 				report, refused = Adapt(p, s)
 			}
-			from := compose.Source{Files: []string{file}, Stack: "s", Rules: specs.Rules{}, Adapt: adapt}
+			from := compose.Source{Files: []string{file}, Stack: "s", Rules: validate.Rules{}, Adapt: adapt}
 			if _, err := compose.Load(t.Context(), from); err != nil || refused != nil {
 				t.Fatal(err, refused)
 			}

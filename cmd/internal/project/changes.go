@@ -12,11 +12,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	deploys "github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // maxNamed is how many files a line of a plan or a warning names.
@@ -27,7 +27,7 @@ const rollbackPatience = 5 * time.Second
 
 // FileChanges is what a deploy or rollback does to the files of a path. Its lists have the project's paths.
 type FileChanges struct {
-	checkout.Changes
+	projectfiles.Changes
 	Path string
 	// Unknown is set for a path that changes, if it is not known in which files.
 	Unknown bool
@@ -38,12 +38,12 @@ type FileChanges struct {
 }
 
 // newFileChanges translates the names in a volume or an archive. isFile is set for a volume with that single file.
-func newFileChanges(root string, c checkout.Changes, isFile bool) FileChanges {
+func newFileChanges(root string, c projectfiles.Changes, isFile bool) FileChanges {
 	f := FileChanges{Path: root}
 	if isFile {
 		root = strings.TrimSuffix(root, "/"+path.Base(root))
 	}
-	f.Changes = checkout.Changes{
+	f.Changes = projectfiles.Changes{
 		Added: inProject(root, c.Added), Replaced: inProject(root, c.Replaced), Removed: inProject(root, c.Removed),
 		Held: inProject(root, c.Held), Missed: inProject(root, c.Missed), Causes: inProject(root, c.Causes),
 		Conflicts: inProject(root, c.Conflicts), Leftovers: inProject(root, c.Leftovers),
@@ -64,7 +64,7 @@ type Sent struct {
 	// Secret is the name of its secret, whichever version.
 	Path, Secret string
 	// files is nil if they are not known.
-	files checkout.Files
+	files projectfiles.Files
 }
 
 // Compare returns how the files differ from the version in a secret.
@@ -72,16 +72,16 @@ func (s Sent) Compare(ctx context.Context, manager *client.Client, secretID stri
 	if s.files == nil {
 		return FileChanges{Path: s.Path, Unknown: true}
 	}
-	before, _ := ownapi.New(manager).ProjectFiles(ctx, secretID) // the plan then only names the path
+	before, _ := api.New(manager).ProjectFiles(ctx, secretID) // the plan then only names the path
 	return compareSent(s.Path, before, s.files)
 }
 
-func compareSent(root string, before, after checkout.Files) FileChanges {
+func compareSent(root string, before, after projectfiles.Files) FileChanges {
 	if before == nil || after == nil {
 		return FileChanges{Path: root, Unknown: true}
 	}
 	const isFileVolume = false
-	return newFileChanges(root, checkout.Compare(before, after), isFileVolume)
+	return newFileChanges(root, projectfiles.Compare(before, after), isFileVolume)
 }
 
 // Rollback returns what becomes of the files of a stack if its services get other specs. secrets are the stack's.
@@ -91,7 +91,7 @@ func Rollback(
 	secrets []swarm.Secret,
 ) []FileChanges {
 	s := &Swarm{Deployed: deployed, Secrets: secrets}
-	s.Archives = swarmArchives{ctx, ownapi.New(manager)}
+	s.Archives = swarmArchives{ctx, api.New(manager)}
 	changesSeeds := slices.ContainsFunc(wanted, func(spec swarm.ServiceSpec) bool {
 		present := deployed[spec.Name].TaskTemplate
 		return !state.SameSeeds(&spec.TaskTemplate, &present)
@@ -147,7 +147,7 @@ func (s *Swarm) restoreSeed(m mount.Mount, from, to *swarm.SecretReference) File
 		return FileChanges{Path: root, Unknown: true}
 	}
 	have, _ := s.contentsOf(m.Source, before)
-	changes := checkout.NewMerge(have, after).Changes()
+	changes := projectfiles.NewMerge(have, after).Changes()
 	changes.Leftovers = nil
 	f := newFileChanges(root, changes, isFileVolume(m))
 	f.Warnings = rollbackWarnings(f)
@@ -173,7 +173,7 @@ func (s *Swarm) secret(name string) swarm.Secret {
 }
 
 // list returns the files in a secret, or nil if they cannot be read.
-func (s *Swarm) list(name string) checkout.Files {
+func (s *Swarm) list(name string) projectfiles.Files {
 	files, _ := s.Archives.List(s.secret(name).ID)
 	return files
 }

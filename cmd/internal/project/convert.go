@@ -39,7 +39,7 @@ type Report struct {
 	Uploads []Upload
 	// Adopts says what today's defaults change about paths that 0.4 has stored. Each text begins with a path.
 	Adopts []string
-	// NewDevices has the services that get devices by defaults.Devices, or would if their stack had that default.
+	// NewDevices has the services that get devices by stackdefaults.Devices, or would if their stack had that default.
 	NewDevices []string
 	// Written has the seeded volumes in which tasks have written. The nodes know that sooner than the managers.
 	Written []string

@@ -4,7 +4,7 @@ import (
 	"path"
 	"slices"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Two forms that 0.4 has stored cannot be kept: a plain archive, and dropped code (dropped_code.go). Today's forms may
@@ -57,7 +57,7 @@ func (a *adapter) startsReceiving(p *place) bool {
 			return o.Path == p.Path+"/"+name && isApart && isDir(o.Source)
 		})
 	}
-	if a.checkSource(p, p.Source) != nil || t.read(a.Dir, p.Source, checkout.Top) != nil {
+	if a.checkSource(p, p.Source) != nil || t.read(a.Dir, p.Source, projectfiles.Top) != nil {
 		return false
 	}
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A service that 0.4 has stored in one of its forms stops a deploy, until its stack has today's defaults.
@@ -56,7 +56,7 @@ func TestEditsOnNode(t *testing.T) {
 	digest := func(files string) string {
 		d.files = files
 		stack, _ := d.run(t, nil)
-		return stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
+		return stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[projectfiles.LabelBoundFiles]
 	}
 	first := digest("c=" + long + " up/a=1")
 	if first == "" || digest("c="+long+" up/a=2") != first || digest("c=y"+long+" up/a=1") == first {
@@ -70,7 +70,7 @@ func TestEditsOnNode(t *testing.T) {
 	deployed, _ := d.run(t, nil)
 	remote := deploy{today: true, files: "c=other", services: d.services}
 	stack, got := remote.run(t, deployed)
-	kept := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
+	kept := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[projectfiles.LabelBoundFiles]
 	if kept != first || !strings.Contains(got, "compared with your ./c") || strings.Contains(got, "your ./up") {
 		t.Errorf("from a laptop, the digest is %q:\n%s", kept, got)
 	}
@@ -118,7 +118,7 @@ func TestEditsOnNodeWithOlderDefaults(t *testing.T) {
 	for isEdited, updated := range map[bool]time.Time{false: time.Now().Add(time.Hour), true: time.Unix(1e9, 0)} {
 		d := deploy{onNode: true, updated: updated, files: "c=1", has: "$DIR/c", services: a("'./c:/c'")}
 		stack, got := d.run(t, nil)
-		_, follows := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
+		_, follows := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[projectfiles.LabelBoundFiles]
 		if follows != isEdited {
 			t.Errorf("the service has a digest: %v, want %v\n%s", follows, isEdited, got)
 		}

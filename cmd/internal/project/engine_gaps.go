@@ -8,10 +8,9 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 )
 
-// noOption is the kind of obstacle of an option that a node's engine lacks. Its name is the enginegap.MissingOption.
+// noOption is the kind of obstacle of an option that a node's engine lacks. Its name is the state.MissingOption.
 const noOption state.ObstacleKind = "option"
 
 // describedObstacles returns the obstacles of a task that the node's description shows. They are known even while the
@@ -22,7 +21,7 @@ func (n *Node) describedObstacles(t swarm.TaskSpec) (all []state.Obstacle) {
 			all = append(all, state.Obstacle{Kind: state.LacksLimit, Name: string(l)})
 		}
 	}
-	for _, gap := range enginegap.OptionsNeeded(t.ContainerSpec) {
+	for _, gap := range state.OptionsNeeded(t.ContainerSpec) {
 		if gap.In(&n.Description) {
 			all = append(all, state.Obstacle{Kind: noOption, Name: string(gap)})
 		}
@@ -32,7 +31,7 @@ func (n *Node) describedObstacles(t swarm.TaskSpec) (all []state.Obstacle) {
 
 // lacksSubpaths reports whether the engine of some node cannot mount a part of a volume.
 func (s *Swarm) lacksSubpaths() bool {
-	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return enginegap.MissingSubpath.In(&n.Description) })
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return state.MissingSubpath.In(&n.Description) })
 }
 
 // ignoredKeys are the keys of the options for which state.IsDispensable holds.
@@ -60,16 +59,16 @@ func (a *adapter) warnOfIgnored(s *compose.Service) {
 	}
 	slices.Sort(options)
 	slices.Sort(keys)
-	a.Warnings = append(a.Warnings, a.At(s.Key, keys...)+enginegap.IgnoredWarning(s.Spec.Name, slices.Compact(options)))
+	a.Warnings = append(a.Warnings, a.At(s.Key, keys...)+state.IgnoredWarning(s.Spec.Name, slices.Compact(options)))
 }
 
 // describeGap is describe for an option that the engines lack.
-func (a *adapter) describeGap(s *compose.Service, gap enginegap.MissingOption, who string) string {
+func (a *adapter) describeGap(s *compose.Service, gap state.MissingOption, who string) string {
 	at, remedy := a.At(s.Key, "healthcheck.start_interval", "healthcheck"), "remove start_interval"
-	if gap == enginegap.MissingSubpath {
+	if gap == state.MissingSubpath {
 		at, remedy = a.At(s.Key, "volumes"), "remove subpath"
 		mounts := s.Spec.TaskTemplate.ContainerSpec.Mounts
-		m := mounts[slices.IndexFunc(mounts, enginegap.NeedsSubpath)]
+		m := mounts[slices.IndexFunc(mounts, state.NeedsSubpath)]
 		for _, b := range a.Binds {
 			if b.Service == s.Key && b.Target == m.Target && state.ProjectPath(m) != "" {
 				at = b.At

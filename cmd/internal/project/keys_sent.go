@@ -7,7 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Commands before 0.7 have sent keys like any other file. The next deploy takes them out of the swarm, even if they
@@ -23,7 +23,7 @@ func (a *adapter) sentKeys(last version, t *tree) (map[string]keyfile.Key, error
 	for _, name := range last.files.Names() {
 		e := last.files[name]
 		switch {
-		case e.Kind != checkout.File, e.Size == 0, local[name].Kind != "":
+		case e.Kind != projectfiles.File, e.Size == 0, local[name].Kind != "":
 		case e.Size <= maxSentKey:
 			small = append(small, name)
 		case t.keys.leftOut[name].Found():
@@ -117,7 +117,7 @@ func (a *adapter) screenSeed(s *succession) error {
 		return err
 	}
 
-	wasRemoved := checkout.ParseShortNames(s.last.files[checkout.Top].Terms.Removed)
+	wasRemoved := projectfiles.ParseShortNames(s.last.files[projectfiles.Top].Terms.Removed)
 	for name, key := range s.keys.leftOut {
 		isOnlyInVolume := s.have.Sent[name].Size > 0 && s.last.files[name].Kind == ""
 		if isOnlyInVolume && !wasRemoved.Has(name) {
@@ -142,7 +142,7 @@ func (s *succession) blankKeptKeys() {
 		return
 	}
 
-	merge := checkout.NewMerge(s.have, s.files())
+	merge := projectfiles.NewMerge(s.have, s.files())
 	for _, name := range s.sentKeys {
 		if merge.Keeps(name) {
 			s.requireFile(name)

@@ -10,14 +10,14 @@ import (
 	"strings"
 	"time"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A leftover is a file that an earlier deploy has sent although git did not track it, and that this checkout lacks. It
 // may be an upload or the asset of an old build. Each seed carries the leftovers of the one before, so it has all that
 // its volume needs, and a rollback to it brings them back.
 
-// The limits of checkout.Terms.Removed: for one deploy, and for what it inherits.
+// The limits of projectfiles.Terms.Removed: for one deploy, and for what it inherits.
 const (
 	maxRemoved   = 50_000
 	maxInherited = 5000
@@ -32,11 +32,11 @@ type succession struct {
 	// lacksPath is set if the checkout has nothing at source.
 	lacksPath bool
 	last      version
-	have      checkout.Contents
+	have      projectfiles.Contents
 	// holder is the node that has reported have, or nil.
 	holder *Node
 	// carried has the entries of last that the seed takes over, each after its directory.
-	carried checkout.Files
+	carried projectfiles.Files
 	// hadEntries has the directories that are not empty in last.
 	hadEntries map[string]bool
 	// displaced has the leftovers that cannot be carried, because a file, a link or another mount has taken the place
@@ -45,7 +45,7 @@ type succession struct {
 	// sentKeys has the keys that earlier deploys have sent, sorted. They are never carried.
 	sentKeys []string
 	// changes is what the seed does to the volume if no leftover is removed.
-	changes checkout.Changes
+	changes projectfiles.Changes
 }
 
 // fileOf returns the local path of a name in the volume.
@@ -58,18 +58,18 @@ func (s *succession) fileOf(name string) string {
 
 // findLeftovers fills in carried.
 func (s *succession) findLeftovers() {
-	s.carried, s.hadEntries = checkout.Files{}, map[string]bool{}
+	s.carried, s.hadEntries = projectfiles.Files{}, map[string]bool{}
 	for name := range s.last.files {
 		s.hadEntries[path.Dir(name)] = true
 	}
 	local := s.files()
 	var needsDir func(dir string) bool
 	needsDir = func(dir string) bool {
-		if dir != checkout.Top && s.isHidden(dir) {
+		if dir != projectfiles.Top && s.isHidden(dir) {
 			return false
 		}
-		if e, exists := local[dir]; exists || dir == checkout.Top {
-			return e.Kind == checkout.Directory || dir == checkout.Top
+		if e, exists := local[dir]; exists || dir == projectfiles.Top {
+			return e.Kind == projectfiles.Directory || dir == projectfiles.Top
 		}
 		if s.carried[dir].Kind == "" && needsDir(path.Dir(dir)) {
 			s.carried[dir] = asLeftover(dir, s.last.files[dir])
@@ -86,31 +86,31 @@ func (s *succession) findLeftovers() {
 		case !stays:
 		case needsDir(path.Dir(name)):
 			s.carried[name] = e
-		case e.Kind != checkout.Directory && (isBelowFile(local, name) || isMissing(s.fileOf(name))):
+		case e.Kind != projectfiles.Directory && (isBelowFile(local, name) || isMissing(s.fileOf(name))):
 			s.displaced = append(s.displaced, name)
 		}
 	}
 }
 
 // isBelowFile reports whether a tree has something other than a directory above a name.
-func isBelowFile(files checkout.Files, name string) bool {
-	for dir := path.Dir(name); dir != checkout.Top; dir = path.Dir(dir) {
+func isBelowFile(files projectfiles.Files, name string) bool {
+	for dir := path.Dir(name); dir != projectfiles.Top; dir = path.Dir(dir) {
 		if e, exists := files[dir]; exists {
-			return e.Kind != checkout.Directory
+			return e.Kind != projectfiles.Directory
 		}
 	}
 	return false
 }
 
 // leftover returns an entry of the last seed that the checkout lacks, and reports whether it has to stay.
-func (s *succession) leftover(name string) (_ checkout.Entry, stays bool) {
+func (s *succession) leftover(name string) (_ projectfiles.Entry, stays bool) {
 	e := s.last.files[name]
 	switch {
-	case !e.IsTracked() && e.Origin != checkout.Untracked, s.isLeftOut(name):
+	case !e.IsTracked() && e.Origin != projectfiles.Untracked, s.isLeftOut(name):
 		return asLeftover(name, e), true
-	case e.Kind == checkout.Directory:
+	case e.Kind == projectfiles.Directory:
 		// git tracks no empty directory. Any other stays if one of its entries does.
-		return asLeftover(name, e), (e.Origin != checkout.Tracked || s.lacksPath) && !s.hadEntries[name]
+		return asLeftover(name, e), (e.Origin != projectfiles.Tracked || s.lacksPath) && !s.hadEntries[name]
 	}
 
 	isIgnoredNow := e.Group == "" && s.origins.ignores(s.fileOf(name)) // as after `git rm --cached`
@@ -118,7 +118,7 @@ func (s *succession) leftover(name string) (_ checkout.Entry, stays bool) {
 		return e, false
 	}
 
-	e.Origin = checkout.Untracked
+	e.Origin = projectfiles.Untracked
 	return asLeftover(name, e), true
 }
 
@@ -130,10 +130,10 @@ func (s *succession) wasDeleted(name string) bool {
 	}
 
 	// A stored seed of 0.5 has no origins, and a checkout without git has only assumed them.
-	isCertain := s.last.files[checkout.Top].Origin == checkout.Tracked
+	isCertain := s.last.files[projectfiles.Top].Origin == projectfiles.Tracked
 	var since time.Time
 	switch {
-	case e.Origin == checkout.Untracked: // it may have been committed
+	case e.Origin == projectfiles.Untracked: // it may have been committed
 		since = s.last.created
 	case isCertain && !s.lacksPath: // a sparse checkout lacks whole paths
 		return true
@@ -142,15 +142,15 @@ func (s *succession) wasDeleted(name string) bool {
 }
 
 // asLeftover returns an entry with the marks that it has when it is carried.
-func asLeftover(name string, e checkout.Entry) checkout.Entry {
-	marks := checkout.Marks{Origin: e.Origin, Group: e.Group, Carried: true}
+func asLeftover(name string, e projectfiles.Entry) projectfiles.Entry {
+	marks := projectfiles.Marks{Origin: e.Origin, Group: e.Group, Carried: true}
 	if e.Origin == "" {
-		marks.Origin = checkout.Untracked
+		marks.Origin = projectfiles.Untracked
 	}
 	if e.NeverAdded { // a stored seed of 0.5 lacks the pattern
-		marks.Origin, marks.Group = checkout.Ignored, path.Dir(name)+"/*"
+		marks.Origin, marks.Group = projectfiles.Ignored, path.Dir(name)+"/*"
 	}
-	if e.NeverAdded && e.Kind == checkout.Directory {
+	if e.NeverAdded && e.Kind == projectfiles.Directory {
 		marks.Group = path.Dir(name) + "/" + path.Base(name)
 	}
 	e.Marks = marks
@@ -161,23 +161,23 @@ func asLeftover(name string, e checkout.Entry) checkout.Entry {
 func (s *succession) addLeftovers() {
 	groups := map[string]string{} // of the ignored directories
 	for _, e := range s.entries {
-		if marks := checkout.MarksOf(&e.Header); marks.Origin == checkout.Ignored && e.Typeflag == tar.TypeDir {
+		if marks := projectfiles.MarksOf(&e.Header); marks.Origin == projectfiles.Ignored && e.Typeflag == tar.TypeDir {
 			groups[e.Name] = marks.Group
 		}
 	}
-	kinds := map[checkout.Kind]byte{
-		checkout.Directory: tar.TypeDir, checkout.File: tar.TypeReg, checkout.Link: tar.TypeSymlink,
+	kinds := map[projectfiles.Kind]byte{
+		projectfiles.Directory: tar.TypeDir, projectfiles.File: tar.TypeReg, projectfiles.Link: tar.TypeSymlink,
 	}
 	for _, name := range s.carried.Names() {
 		e := s.carried[name]
-		if group := groups[path.Dir(name)]; group != "" && e.Origin == checkout.Ignored {
+		if group := groups[path.Dir(name)]; group != "" && e.Origin == projectfiles.Ignored {
 			e.Group = group
 		}
-		if e.Origin == checkout.Ignored {
+		if e.Origin == projectfiles.Ignored {
 			groups[name] = e.Group
 		}
 		h := tar.Header{Typeflag: kinds[e.Kind], Name: name, Mode: int64(e.Mode), Size: e.Size}
-		checkout.Mark(&h, e.Marks)
+		projectfiles.Mark(&h, e.Marks)
 		s.entries = append(s.entries, entry{Header: h, hash: e.Hash, isCarried: true})
 		s.size += e.Size
 	}
@@ -187,7 +187,7 @@ func (s *succession) addLeftovers() {
 func (s *succession) drop(isDropped func(name string) bool) {
 	isNeeded, isEmptied := map[string]bool{}, map[string]bool{}
 	for i, e := range slices.Backward(s.entries) {
-		isDispensable := e.isCarried && !checkout.MarksOf(&e.Header).Mounted && !isNeeded[e.Name]
+		isDispensable := e.isCarried && !projectfiles.MarksOf(&e.Header).Mounted && !isNeeded[e.Name]
 		if isDispensable && (isEmptied[e.Name] || isDropped(e.Name)) {
 			isEmptied[path.Dir(e.Name)] = true
 			s.size -= e.Size
@@ -201,7 +201,7 @@ func (s *succession) drop(isDropped func(name string) bool) {
 
 // trim drops the leftovers in removed, which is sorted, and those that never have reached the volume or are too large.
 // It returns the seed's terms.
-func (s *succession) trim(removed []string) checkout.Terms {
+func (s *succession) trim(removed []string) projectfiles.Terms {
 	neverArrived := func(name string) bool { return s.holder != nil && s.have.Sent[name].Kind == "" && s.hasArrived() }
 	isDropped := func(name string) bool {
 		_, isRemoved := slices.BinarySearch(removed, name)
@@ -210,10 +210,10 @@ func (s *succession) trim(removed []string) checkout.Terms {
 	if len(removed) > 0 || slices.ContainsFunc(s.carried.Names(), neverArrived) {
 		s.drop(isDropped)
 	}
-	if s.size > checkout.MaxSize || len(s.entries) > checkout.MaxEntries {
+	if s.size > projectfiles.MaxSize || len(s.entries) > projectfiles.MaxEntries {
 		s.drop(func(string) bool { return true })
 	}
-	terms := checkout.Terms{TrackedOnly: s.origins.trackedOnly, Removed: s.removedList(removed)}
+	terms := projectfiles.Terms{TrackedOnly: s.origins.trackedOnly, Removed: s.removedList(removed)}
 	s.setTerms(terms)
 	terms.Incomplete = len(s.strays()) > 0
 	return terms
@@ -227,14 +227,15 @@ func (s *succession) hasArrived() bool { return s.last.id != "" && s.have.Versio
 func (s *succession) removedList(removed []string) string {
 	var names []string
 	for _, name := range removed[:min(len(removed), maxRemoved)] {
-		names = append(names, checkout.ShortName(name))
+		names = append(names, projectfiles.ShortName(name))
 	}
 	isBack := map[string]bool{}
-	inherited := strings.Fields(s.last.files[checkout.Top].Terms.Removed)
+	inherited := strings.Fields(s.last.files[projectfiles.Top].Terms.Removed)
 	if len(inherited) > 0 {
-		s.setTerms(checkout.Terms{Removed: strings.Join(inherited, " ")})
-		for _, name := range slices.Concat(s.have.Sent.Names(), checkout.NewMerge(s.have, s.files()).Changes().Added) {
-			isBack[checkout.ShortName(name)] = true
+		s.setTerms(projectfiles.Terms{Removed: strings.Join(inherited, " ")})
+		added := projectfiles.NewMerge(s.have, s.files()).Changes().Added
+		for _, name := range slices.Concat(s.have.Sent.Names(), added) {
+			isBack[projectfiles.ShortName(name)] = true
 		}
 	}
 	for _, name := range inherited {
@@ -248,10 +249,11 @@ func (s *succession) removedList(removed []string) string {
 // strays returns the untracked files that the volume has, and that the seed lacks without meaning to remove them.
 func (s *succession) strays() (names []string) {
 	want := s.files()
-	merge, removed := checkout.NewMerge(s.have, want), checkout.ParseShortNames(want[checkout.Top].Terms.Removed)
+	merge := projectfiles.NewMerge(s.have, want)
+	removed := projectfiles.ParseShortNames(want[projectfiles.Top].Terms.Removed)
 	for _, name := range s.have.Sent.Names() {
 		e := s.have.Sent[name]
-		isAbsent := e.Kind != checkout.Directory && want[name].Kind == "" && !e.IsTracked()
+		isAbsent := e.Kind != projectfiles.Directory && want[name].Kind == "" && !e.IsTracked()
 		wasLeftOut := s.last.files[name].Kind != "" && s.carried[name].Kind == ""
 		if isAbsent && !wasLeftOut && !removed.Has(name) && !merge.Keeps(name) {
 			names = append(names, name)
@@ -261,12 +263,12 @@ func (s *succession) strays() (names []string) {
 }
 
 // setTerms marks the top of a seed. Its origin records whether git was there to tell the origins of the other entries.
-func (t *tree) setTerms(terms checkout.Terms) {
-	marks := checkout.Marks{Origin: checkout.Tracked, Terms: terms}
+func (t *tree) setTerms(terms projectfiles.Terms) {
+	marks := projectfiles.Marks{Origin: projectfiles.Tracked, Terms: terms}
 	if t.origins.repository == nil {
-		marks.Origin = checkout.Untracked
+		marks.Origin = projectfiles.Untracked
 	}
-	checkout.Mark(&t.entries[0].Header, marks)
+	projectfiles.Mark(&t.entries[0].Header, marks)
 }
 
 // fetchLeftovers gets the content of the leftovers from the last seed.
@@ -288,7 +290,7 @@ func (s *succession) fetchLeftovers(archives Archives) error {
 			continue
 		}
 		content := contents[e.Name]
-		if hash, _ := checkout.Hash(bytes.NewReader(content)); hash != e.hash { // memory can always be read
+		if hash, _ := projectfiles.Hash(bytes.NewReader(content)); hash != e.hash { // memory can always be read
 			return fmt.Errorf("%w: %s has not arrived", errDeployedFiles, e.Name)
 		}
 		if e.Typeflag == tar.TypeSymlink {

@@ -15,12 +15,11 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
 )
 
@@ -32,7 +31,8 @@ const (
 
 // Swarm is what a manager and the nodes have reported about a project's services, volumes and paths.
 type Swarm struct {
-	// TodaysDefaults is set if the stack has defaults.ProjectPaths, and GetsDevices if it has defaults.Devices.
+	// TodaysDefaults is set if the stack has stackdefaults.ProjectPaths, and GetsDevices if it has
+	// stackdefaults.Devices.
 	TodaysDefaults, GetsDevices bool
 	// RemovesLeftovers is set if the user wants the untracked files removed that the checkout lacks.
 	RemovesLeftovers bool
@@ -93,13 +93,13 @@ func checked(t swarm.TaskSpec) (_ swarm.TaskSpec, some bool) {
 func Depends(p *compose.Project) bool {
 	return len(p.Binds) > 0 || HasDevices(p) || slices.ContainsFunc(p.Services, func(s compose.Service) bool {
 		_, some := checked(s.Spec.TaskTemplate)
-		return some || len(enginegap.OptionsNeeded(s.Spec.TaskTemplate.ContainerSpec)) > 0
+		return some || len(state.OptionsNeeded(s.Spec.TaskTemplate.ContainerSpec)) > 0
 	})
 }
 
 // Ask reads the swarm's state from a manager, and asks all nodes.
 func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swarm, error) {
-	api := ownapi.New(manager)
+	own := api.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	s.volumeNodes, s.volumeHolders = map[string]string{}, map[string][]string{}
 	s.updated = map[string]time.Time{}
@@ -113,7 +113,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 		s.updated[one.Spec.Name] = one.UpdatedAt
 	}
 	if len(p.Binds) > 0 || slices.ContainsFunc(p.Services, hasDevicesAndVolumes) {
-		list, err := api.Volumes(ctx, filters.Args{})
+		list, err := own.Volumes(ctx, filters.Args{})
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +133,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 		}
 	}
 	if len(p.Binds) > 0 {
-		s.Archives = swarmArchives{ctx, api}
+		s.Archives = swarmArchives{ctx, own}
 		if s.Secrets, err = manager.SecretList(ctx, swarm.SecretListOptions{Filters: ofStack}); err != nil {
 			return nil, err
 		}
@@ -150,7 +150,7 @@ func (s *Swarm) askNodes(ctx context.Context, manager *client.Client, check stat
 	if err != nil {
 		return err
 	}
-	api := ownapi.New(manager)
+	own := api.New(manager)
 	s.Nodes = make([]Node, len(nodes))
 	var all errgroup.Group
 	all.SetLimit(askedAtOnce)
@@ -158,9 +158,9 @@ func (s *Swarm) askNodes(ctx context.Context, manager *client.Client, check stat
 		all.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
-			found, err := api.CheckNode(ctx, n.ID, check)
+			found, err := own.CheckNode(ctx, n.ID, check)
 			s.Nodes[i] = (Node{n, found, err})
-			if ownapi.StatusOf(err) == http.StatusForbidden {
+			if api.StatusOf(err) == http.StatusForbidden {
 				return err
 			}
 			return nil

@@ -14,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
 )
 
 // noPath is the kind of obstacle of a bind mount. Its name is the target.
@@ -147,7 +146,7 @@ func (a *adapter) describe(s *compose.Service, o state.Obstacle, who string, n *
 	case noPath:
 		return a.describePath(s, o.Name, who, n)
 	case noOption:
-		return a.describeGap(s, enginegap.MissingOption(o.Name), who), true
+		return a.describeGap(s, state.MissingOption(o.Name), who), true
 	case state.LacksLimit:
 		keys = limitKeys[state.Limit(o.Name)]
 		text = fmt.Sprintf("can enforce the %s limit: remove it (`meshswarm doctor` on node %s says what is missing "+

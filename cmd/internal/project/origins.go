@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // origins finds out what git makes of the entries of a seed.
@@ -16,7 +16,7 @@ type origins struct {
 	// top is the directory at which the .gitignore files begin to count.
 	top string
 	// before is the deployed seed, if any. It knows what a checkout without .git or .gitignore cannot tell.
-	before checkout.Files
+	before projectfiles.Files
 	// trackedOnly leaves out all that is not tracked. If doubtsNew is set, too, a project without git tracks only
 	// what is in before.
 	trackedOnly, doubtsNew bool
@@ -45,34 +45,34 @@ func (o *origins) ignores(file string) bool {
 }
 
 // of returns the marks of an entry.
-func (o *origins) of(at position, kind fs.FileMode) checkout.Marks {
-	if at.name == checkout.Top {
-		return checkout.Marks{Origin: checkout.Tracked}
+func (o *origins) of(at position, kind fs.FileMode) projectfiles.Marks {
+	if at.name == projectfiles.Top {
+		return projectfiles.Marks{Origin: projectfiles.Tracked}
 	}
-	marks := checkout.Marks{Origin: o.origin(at, kind), Group: at.group}
-	mayBeData := marks.Origin == checkout.Untracked || o.repository == nil || at.isMounted
+	marks := projectfiles.Marks{Origin: o.origin(at, kind), Group: at.group}
+	mayBeData := marks.Origin == projectfiles.Untracked || o.repository == nil || at.isMounted
 	if mayBeData && at.group == "" && !kind.IsDir() && looksLikeDatabase(at.file) {
-		marks = checkout.Marks{Origin: checkout.Ignored, Group: path.Dir(at.name) + "/*"}
+		marks = projectfiles.Marks{Origin: projectfiles.Ignored, Group: path.Dir(at.name) + "/*"}
 	}
 	return marks
 }
 
-func (o *origins) origin(at position, kind fs.FileMode) checkout.Origin {
+func (o *origins) origin(at position, kind fs.FileMode) projectfiles.Origin {
 	isIgnored := at.group != ""
 	sent := o.before[at.name]
 	switch {
 	case isIgnored && kind.IsDir():
-		return checkout.Ignored
+		return projectfiles.Ignored
 	case at.isMounted, o.tracks(at.file):
-		return checkout.Tracked
-	case o.repository == nil && sent.Origin == checkout.Tracked && sent.Group != "":
-		return checkout.Tracked // by `git add -f`
+		return projectfiles.Tracked
+	case o.repository == nil && sent.Origin == projectfiles.Tracked && sent.Group != "":
+		return projectfiles.Tracked // by `git add -f`
 	case isIgnored:
-		return checkout.Ignored
-	case o.repository != nil, sent.Origin == checkout.Untracked, o.doubtsNew && sent.Kind == "":
-		return checkout.Untracked
+		return projectfiles.Ignored
+	case o.repository != nil, sent.Origin == projectfiles.Untracked, o.doubtsNew && sent.Kind == "":
+		return projectfiles.Untracked
 	}
-	return checkout.Tracked
+	return projectfiles.Tracked
 }
 
 // groupBefore returns the group of an entry in the deployed seed, if the checkout has neither .git nor a .gitignore.
@@ -104,17 +104,17 @@ func (o *origins) hasGroup(group string) bool {
 }
 
 // leavesOut reports whether an entry is not sent, because the volume receives only tracked files.
-func (o *origins) leavesOut(at position, kind fs.FileMode, origin checkout.Origin) bool {
-	if !o.trackedOnly || origin == checkout.Tracked {
+func (o *origins) leavesOut(at position, kind fs.FileMode, origin projectfiles.Origin) bool {
+	if !o.trackedOnly || origin == projectfiles.Tracked {
 		return false
 	}
 	return !kind.IsDir() || !o.tracks(at.file) // an ignored directory may have a file that is not
 }
 
 // withhold records the files at or below an entry that is left out, unless git ignores them or they arrive otherwise.
-func (t *tree) withhold(at position, info fs.FileInfo, origin checkout.Origin) {
+func (t *tree) withhold(at position, info fs.FileInfo, origin projectfiles.Origin) {
 	switch {
-	case origin != checkout.Untracked, t.isHidden(at.name), slices.Contains(placeholders, info.Name()):
+	case origin != projectfiles.Untracked, t.isHidden(at.name), slices.Contains(placeholders, info.Name()):
 	case info.IsDir():
 		sent := len(t.entries)
 		_ = t.addDirectory(at) // what cannot be read is a program's data

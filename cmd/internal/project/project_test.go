@@ -16,11 +16,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	enginegap "github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // deploy is one deploy of the stack s to a swarm with two nodes.
@@ -156,7 +155,7 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 	var report Report
 	var refused error
 	stack, err := compose.Load(t.Context(), compose.Source{
-		Files: []string{filepath.Join(dir, "c.yml")}, Stack: "s", Rules: specs.Rules{},
+		Files: []string{filepath.Join(dir, "c.yml")}, Stack: "s", Rules: validate.Rules{},
 		Machine: compose.Machine{Remote: !d.onNode, System: d.system, Home: filepath.Dir(dir)},
 		Adapt:   func(p *compose.Project) { report, refused = Adapt(p, d.swarm(p, deployed)) },
 	})
@@ -256,7 +255,7 @@ func entries(t *testing.T, data []byte) string {
 		} else if h.Typeflag == tar.TypeSymlink {
 			h.Name += "->" + h.Linkname
 		}
-		if marks := checkout.MarksOf(h); marks.Origin == checkout.Ignored && !marks.Mounted {
+		if marks := projectfiles.MarksOf(h); marks.Origin == projectfiles.Ignored && !marks.Mounted {
 			h.Name += "?"
 		}
 		names = append(names, h.Name)
@@ -268,7 +267,7 @@ func b(volumes string) string { return "; b: {image: i, volumes: [" + volumes + 
 
 var (
 	nested     = a("'./data:/d', './data/up:/u'")
-	noSubpaths = []swarm.PluginDescription{enginegap.MissingSubpath.Entry()}
+	noSubpaths = []swarm.PluginDescription{state.MissingSubpath.Entry()}
 )
 
 func long(source, as string) string {
@@ -390,7 +389,7 @@ var adaptations = map[string]adaptation{
 		reports: []swarm.PluginDescription{state.NoLimit(state.LimitCPU)}},
 		want: []string{"error: c.yml:4: service a: no node can enforce"}},
 	"a start interval": {now: deploy{services: "a:;   image: i;   healthcheck:;     start_interval: 1s",
-		reports: []swarm.PluginDescription{enginegap.MissingStartInterval.Entry()}},
+		reports: []swarm.PluginDescription{state.MissingStartInterval.Entry()}},
 		want: []string{"error: c.yml:5: service a: no node supports the start interval", "remove start_interval"}},
 	"nested directories without subpaths": {now: deploy{services: nested, reports: noSubpaths},
 		want: []string{"a: s_data@/d s_data-up@/u s_data-up@/d/up;"}},

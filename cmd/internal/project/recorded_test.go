@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -28,7 +28,7 @@ func TestProjectBindsAreRecorded(t *testing.T) {
 		}
 
 		stack, err := compose.Load(t.Context(), compose.Source{
-			Files: []string{dir + "/c.yml"}, Stack: "s", Rules: specs.Rules{},
+			Files: []string{dir + "/c.yml"}, Stack: "s", Rules: validate.Rules{},
 			Machine: compose.Machine{System: "linux", Remote: c.isRemote},
 			Adapt: func(p *compose.Project) {
 				s := swarmWithPaths(p, "")

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A change that cannot arrive in a volume refuses the deploy. But a laptop that runs the project changes its uploads
@@ -57,7 +57,7 @@ func (s *succession) undecided() []string {
 			e = s.have.Sent[name]
 		}
 		staysAnyway := e.Mounted || s.isLeftOut(name) || slices.Contains(placeholders, path.Base(name))
-		if e.Origin != checkout.Untracked || staysAnyway || slices.Contains(s.sentKeys, name) {
+		if e.Origin != projectfiles.Untracked || staysAnyway || slices.Contains(s.sentKeys, name) {
 			continue
 		}
 		if file := s.fileOf(name); !s.origins.tracks(file) && !s.origins.ignores(file) {
@@ -102,13 +102,13 @@ func (s *succession) isSettled() func(name string) bool {
 	want := s.files()
 	return func(name string) bool {
 		ours, theirs := want[name], s.have.Changed[name]
-		areFiles := ours.Kind == checkout.File && theirs.Kind == checkout.File
+		areFiles := ours.Kind == projectfiles.File && theirs.Kind == projectfiles.File
 		return ours.Carried || (areFiles && theirs.Hash == "" && theirs.Size == ours.Size)
 	}
 }
 
 // refuseEdits refuses the edits that would overwrite what tasks have written.
-func (a *adapter) refuseEdits(s *succession, c checkout.Changes) {
+func (a *adapter) refuseEdits(s *succession, c projectfiles.Changes) {
 	isNoEdit := func(name string) bool {
 		file := s.fileOf(name)
 		return isData(file) || (s.origins.ignores(file) && !isAuthored(s.pathOf(name)))

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 const (
@@ -150,7 +150,7 @@ func readTree(dir string) (*tree, error) {
 
 func TestLimitOfSize(t *testing.T) {
 	dir := writeCheckout(t, "sparse")
-	if err := os.Truncate(filepath.Join(dir, "sparse"), checkout.MaxSize+1); err != nil {
+	if err := os.Truncate(filepath.Join(dir, "sparse"), projectfiles.MaxSize+1); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := readTree(dir); err != errHuge {
@@ -159,7 +159,7 @@ func TestLimitOfSize(t *testing.T) {
 }
 
 func TestImageOfFiles(t *testing.T) {
-	imageOf := func(dir string) checkout.Image {
+	imageOf := func(dir string) projectfiles.Image {
 		files, err := readTree(dir)
 		if err != nil {
 			t.Fatal(err)

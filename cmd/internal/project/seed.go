@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // mountSeeded replaces the bind mounts of a place by its seeded volume, and adds the line for the plan.
@@ -171,8 +171,8 @@ func (a *adapter) newSuccession(p *place) (*succession, error) {
 	s.findLeftovers()
 	s.addLeftovers()
 	s.requireMounts(s.uses)
-	s.setTerms(checkout.Terms{TrackedOnly: o.trackedOnly, Removed: s.last.files[checkout.Top].Terms.Removed})
-	s.changes = checkout.NewMerge(s.have, s.files()).Changes()
+	s.setTerms(projectfiles.Terms{TrackedOnly: o.trackedOnly, Removed: s.last.files[projectfiles.Top].Terms.Removed})
+	s.changes = projectfiles.NewMerge(s.have, s.files()).Changes()
 	return s, nil
 }
 
@@ -193,7 +193,7 @@ func (a *adapter) originsFor(p *place, s *succession) (_ *origins, err error) {
 	wantsAll := slices.ContainsFunc(a.places, func(q *place) bool {
 		return q.Path == p.root && q.As == compose.MountCopy
 	})
-	startedEmpty := o.before[checkout.Top].Terms.TrackedOnly || slices.Contains(a.startedEmpty, volume)
+	startedEmpty := o.before[projectfiles.Top].Terms.TrackedOnly || slices.Contains(a.startedEmpty, volume)
 	o.trackedOnly = startedEmpty && !wantsAll
 	o.doubtsNew = o.trackedOnly && !a.isEmpty(volume)
 	return o, nil
@@ -228,18 +228,18 @@ func (a *adapter) readSeed(s *succession, o *origins) error {
 		return slices.ContainsFunc(uses, covers) && !slices.ContainsFunc(uses, shows)
 	}
 	if s.lacksPath { // git removes a directory with its last file
-		t.require(checkout.Top)
-		t.entries[0].Mode = int64(s.last.files[checkout.Top].Mode)
+		t.require(projectfiles.Top)
+		t.entries[0].Mode = int64(s.last.files[projectfiles.Top].Mode)
 		return nil
 	}
 
 	if err := a.checkSource(s.place, s.source); err != nil {
 		return err
 	}
-	name := checkout.Top
+	name := projectfiles.Top
 	if isFile(s.source) {
 		name = path.Base(s.place.root)
-		t.require(checkout.Top)
+		t.require(projectfiles.Top)
 	}
 	return t.read(a.Dir, s.source, name)
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // A new version of a seed replaces the tasks of its services. So the deployed version stays if it has the same files,
@@ -27,7 +27,7 @@ func (a *adapter) succeed(s *succession, removed []string) error {
 
 	terms := s.trim(removed)
 	if hasSameFiles {
-		terms.Round = s.last.files[checkout.Top].Terms.Round + 1
+		terms.Round = s.last.files[projectfiles.Top].Terms.Round + 1
 	}
 	a.refuseStrays(s)
 	_, exists := a.volumes[a.volumeName(p.root)]
@@ -39,7 +39,7 @@ func (a *adapter) succeed(s *succession, removed []string) error {
 		return err
 	}
 	if exists {
-		a.addChanges(s, checkout.NewMerge(s.have, s.files()).Changes())
+		a.addChanges(s, projectfiles.NewMerge(s.have, s.files()).Changes())
 	}
 
 	useSeed(s.uses, a.seedName(p.root))
@@ -49,8 +49,8 @@ func (a *adapter) succeed(s *succession, removed []string) error {
 // needsAnotherRound reports whether the deployed seed has files that were left alone, and would arrive now: what tasks
 // had written in their group is gone, or git tracks them. A stored seed of 0.5 waits for an edit, so that an upgrade
 // restarts nothing.
-func (s *succession) needsAnotherRound(c checkout.Changes) bool {
-	if _, isPartial := s.have.Changed[checkout.Top]; isPartial || !s.hasArrived() || !s.last.files.HasOrigins() {
+func (s *succession) needsAnotherRound(c projectfiles.Changes) bool {
+	if _, isPartial := s.have.Changed[projectfiles.Top]; isPartial || !s.hasArrived() || !s.last.files.HasOrigins() {
 		return false
 	}
 	want := s.files()
@@ -67,7 +67,7 @@ func (a *adapter) keepSecret(s *succession, name string) {
 }
 
 // addChanges reports what becomes of the files of a volume, and refuses the edits that cannot arrive.
-func (a *adapter) addChanges(s *succession, c checkout.Changes) {
+func (a *adapter) addChanges(s *succession, c projectfiles.Changes) {
 	c.Conflicts = slices.DeleteFunc(slices.Clone(c.Conflicts), s.isLeftOut)
 	c.Conflicts = slices.DeleteFunc(c.Conflicts, s.isSettled())
 	a.Files = append(a.Files, newFileChanges(s.place.root, c, isFileVolume(s.uses[0].Mount)))

@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // send packs the files of a place, and replaces its bind mounts by a read-only mount of those files.
@@ -55,7 +55,7 @@ func (a *adapter) send(p *place) error {
 }
 
 func (a *adapter) newTree() *tree {
-	t := &tree{machine: a.Machine, maxSize: checkout.MaxSize, maxEntries: checkout.MaxEntries}
+	t := &tree{machine: a.Machine, maxSize: projectfiles.MaxSize, maxEntries: projectfiles.MaxEntries}
 	for _, file := range a.SecretFiles {
 		if absolute, err := filepath.Abs(file); err == nil {
 			t.secretFiles = append(t.secretFiles, absolute)

@@ -18,15 +18,15 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
-// site is a swarm with one node, and a service that mounts ./p. The node does what checkout.Merge predicts; the tests
-// of agent/worker/seed show that a real one does, too.
+// site is a swarm with one node, and a service that mounts ./p. The node does what projectfiles.Merge predicts; the
+// tests of agent/worker/seed show that a real one does, too.
 type site struct {
 	*testing.T
 	// of05 has the swarm store seeds as 0.5 did, without origins.
@@ -48,7 +48,7 @@ type site struct {
 	// files has the content of each file in the volume; it is nil until that exists.
 	files  map[string]string
 	labels map[string]string
-	record checkout.Contents
+	record projectfiles.Contents
 }
 
 func (s *site) must(err error) {
@@ -62,8 +62,8 @@ func (s *site) data(id string) []byte {
 	return s.secrets[slices.IndexFunc(s.secrets, func(o swarm.Secret) bool { return o.ID == id })].Spec.Data
 }
 
-func (s *site) List(id string) (checkout.Files, error) {
-	return checkout.Read(bytes.NewReader(s.data(id)))
+func (s *site) List(id string) (projectfiles.Files, error) {
+	return projectfiles.Read(bytes.NewReader(s.data(id)))
 }
 
 func (s *site) Read(id string, names []string) (map[string][]byte, error) {
@@ -75,18 +75,18 @@ func (s *site) Read(id string, names []string) (map[string][]byte, error) {
 }
 
 // contents compares the volume with its record.
-func (s *site) contents() checkout.Contents {
+func (s *site) contents() projectfiles.Contents {
 	c := s.record
-	c.Changed = checkout.Files{}
+	c.Changed = projectfiles.Files{}
 	for name, content := range s.files {
-		hash, _ := checkout.Hash(strings.NewReader(content))
+		hash, _ := projectfiles.Hash(strings.NewReader(content))
 		if c.Sent[name].Hash != hash {
-			c.Changed[name] = checkout.Entry{Kind: checkout.File, Hash: hash, Size: int64(len(content))}
+			c.Changed[name] = projectfiles.Entry{Kind: projectfiles.File, Hash: hash, Size: int64(len(content))}
 		}
 	}
 	for name, e := range c.Sent {
-		if _, exists := s.files[name]; !exists && e.Kind == checkout.File {
-			c.Changed[name] = checkout.Entry{}
+		if _, exists := s.files[name]; !exists && e.Kind == projectfiles.File {
+			c.Changed[name] = projectfiles.Entry{}
 		}
 	}
 	c.HoldsData = c.HoldsData || len(c.Changed) > 0
@@ -194,7 +194,7 @@ func (s *site) try(dir string) (restarts bool, refusal error) {
 	s.must(os.WriteFile(file, []byte("services:\n  "+a("'"+mount+"'")), 0o644))
 	var refused error
 	stack, err := compose.Load(s.Context(), compose.Source{
-		Files: []string{file}, Stack: "s", Rules: specs.Rules{}, Machine: compose.Machine{Remote: true},
+		Files: []string{file}, Stack: "s", Rules: validate.Rules{}, Machine: compose.Machine{Remote: true},
 		Adapt: func(p *compose.Project) { s.report, refused = Adapt(p, s.swarm()) },
 	})
 	s.must(errors.Join(err, refused))
@@ -240,7 +240,7 @@ func (s *site) withoutOrigins(seed []byte) []byte {
 	w := tar.NewWriter(&old)
 	for h, err := r.Next(); err != io.EOF; h, err = r.Next() {
 		s.must(err)
-		checkout.Mark(h, checkout.Marks{NeverAdded: checkout.MarksOf(h).Origin == checkout.Ignored})
+		projectfiles.Mark(h, projectfiles.Marks{NeverAdded: projectfiles.MarksOf(h).Origin == projectfiles.Ignored})
 		s.must(w.WriteHeader(h))
 		_, err = io.Copy(w, r)
 		s.must(err)
@@ -290,11 +290,11 @@ func (s *site) merge(id string) {
 	contents := map[string][]byte{}
 	s.must(readContents(bytes.NewReader(s.data(id)), contents))
 	have := s.contents()
-	have.HoldsData = have.HoldsData || checkout.NewMerge(have, want).KeepsFiles()
+	have.HoldsData = have.HoldsData || projectfiles.NewMerge(have, want).KeepsFiles()
 	if !have.HoldsData { // a new copy, on any node
-		have, s.files = checkout.Contents{}, map[string]string{}
+		have, s.files = projectfiles.Contents{}, map[string]string{}
 	}
-	merge := checkout.NewMerge(have, want)
+	merge := projectfiles.NewMerge(have, want)
 	changes, sent := merge.Changes(), maps.Clone(want)
 	for _, name := range slices.Concat(changes.Added, changes.Replaced) {
 		s.files[name] = string(contents[name])
@@ -314,7 +314,7 @@ func (s *site) merge(id string) {
 			sent[name] = e
 		}
 	}
-	s.record = checkout.Contents{Version: id, Sent: sent, HoldsData: have.HoldsData}
+	s.record = projectfiles.Contents{Version: id, Sent: sent, HoldsData: have.HoldsData}
 }
 
 // write has a task write NAME=CONTENT, or remove -NAME.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // adaptTimeZone fits the mounts of a node's time zone to a deployer, who may read those files but not have nodes
@@ -14,7 +14,7 @@ func (a *adapter) adaptTimeZone() {
 	for _, b := range a.Binds {
 		mounts := a.container(b).Mounts
 		i := slices.IndexFunc(mounts, func(m mount.Mount) bool { return m.Target == b.Target })
-		if i < 0 || !ownapi.ReadsTimeZone(mounts[i]) {
+		if i < 0 || !api.ReadsTimeZone(mounts[i]) {
 			continue
 		}
 		m := &mounts[i]

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestDeployersTimeZone(t *testing.T) {
@@ -22,7 +22,7 @@ func TestDeployersTimeZone(t *testing.T) {
 			var sources []string
 			for _, m := range stack.Services[0].Spec.TaskTemplate.ContainerSpec.Mounts {
 				sources = append(sources, m.Source)
-				if !ownapi.ReadsTimeZone(m) || m.BindOptions != nil {
+				if !api.ReadsTimeZone(m) || m.BindOptions != nil {
 					t.Errorf("the managers would refuse %+v", m)
 				}
 			}

@@ -16,14 +16,14 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // headSize is how much of a file is examined, in bytes. No env file or private key is larger.
 const headSize = 256 << 10
 
 var errHuge = fmt.Errorf("it has more than the %d GiB or %d files and directories that can be sent",
-	checkout.MaxSize>>30, checkout.MaxEntries)
+	projectfiles.MaxSize>>30, projectfiles.MaxEntries)
 
 var (
 	// secretFile matches the names of env files, keys and logins.
@@ -136,7 +136,7 @@ func (t *tree) read(project, source, name string) error {
 type position struct {
 	file, name string
 	rules      ignoreRules
-	// group is the checkout.Marks.Group of an entry that git ignores.
+	// group is the projectfiles.Marks.Group of an entry that git ignores.
 	group string
 	// isMounted is set for the path itself, which is sent whatever git makes of it.
 	isMounted bool
@@ -150,7 +150,7 @@ func (t *tree) add(at position, info fs.FileInfo) (err error) {
 			t.withhold(at, info, marks.Origin)
 			return nil
 		}
-		checkout.Mark(&e.Header, marks)
+		projectfiles.Mark(&e.Header, marks)
 	}
 	if len(t.entries) >= t.maxEntries {
 		return errHuge
@@ -307,10 +307,10 @@ func (t *tree) isSecret(file string, head []byte, size int64) bool {
 }
 
 // files lists the tree as a node would.
-func (t *tree) files() checkout.Files {
-	files := make(checkout.Files, len(t.entries))
+func (t *tree) files() projectfiles.Files {
+	files := make(projectfiles.Files, len(t.entries))
 	for _, e := range t.entries {
-		listed := checkout.EntryOf(&e.Header)
+		listed := projectfiles.EntryOf(&e.Header)
 		listed.Hash, listed.Modified = e.hash, 0
 		files.Add(e.Name, listed)
 	}
@@ -319,9 +319,9 @@ func (t *tree) files() checkout.Files {
 
 // markMounted has a volume get an entry even if git ignores it.
 func (t *tree) markMounted(e *entry) {
-	marks := checkout.MarksOf(&e.Header)
-	marks.Mounted = marks.Origin == checkout.Ignored || e.isCarried
-	checkout.Mark(&e.Header, marks)
+	marks := projectfiles.MarksOf(&e.Header)
+	marks.Mounted = marks.Origin == projectfiles.Ignored || e.isCarried
+	projectfiles.Mark(&e.Header, marks)
 }
 
 // require makes sure that a volume gets an entry, because something is mounted from it or on it. A missing entry

@@ -25,8 +25,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // maxImageName is the room that a secret reserves for the name of the image with its files, in bytes.
@@ -52,7 +52,7 @@ func (a *adapter) pack(name, path string, t *tree) error {
 		}
 	}
 	u := Upload{Path: path, secret: name}
-	u.large = checkout.Large{Directory: t.entries[0].Typeflag == tar.TypeDir, Secret: map[string][]byte{}}
+	u.large = projectfiles.Large{Directory: t.entries[0].Typeflag == tar.TypeDir, Secret: map[string][]byte{}}
 	for _, e := range t.entries {
 		if e.isSecret {
 			var content bytes.Buffer
@@ -120,17 +120,17 @@ func (e entry) copyTo(w io.Writer) error {
 // Upload is the image with the files of a path that are too large for a secret.
 type Upload struct {
 	Path string
-	// InStack is set for a deployer, whose image must have a name in the stack (stackimage.In).
+	// InStack is set for a deployer, whose image must have a name in the stack (imagename.In).
 	InStack bool
 
 	secret  string
-	large   checkout.Large
+	large   projectfiles.Large
 	entries []entry
 }
 
 // Send loads the image into the manager's engine, unless it is there already, and names it in the stack's secret.
 func (u Upload) Send(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
-	return u.resolve(ctx, node, stack, func(image checkout.Image) error {
+	return u.resolve(ctx, node, stack, func(image projectfiles.Image) error {
 		fmt.Fprintf(p.Out, "Sending %s (%s)\n", u.Path, units.HumanSize(float64(image.Size)))
 		return load(ctx, node, image)
 	})
@@ -138,7 +138,7 @@ func (u Upload) Send(ctx context.Context, p *command.Program, node *client.Clien
 
 // Preview is Send for a dry run: it prints what would be uploaded, and uploads nothing.
 func (u Upload) Preview(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
-	return u.resolve(ctx, node, stack, func(image checkout.Image) error {
+	return u.resolve(ctx, node, stack, func(image projectfiles.Image) error {
 		fmt.Fprintf(p.Out, "%-6s  %-7s  %s: %s, as an image\n", "upload", "path", u.Path,
 			units.HumanSize(float64(image.Size)))
 		return nil
@@ -147,7 +147,7 @@ func (u Upload) Preview(ctx context.Context, p *command.Program, node *client.Cl
 
 // resolve names the image in the stack's secret. It calls missing first if the engine lacks the image.
 func (u Upload) resolve(
-	ctx context.Context, node *client.Client, stack *compose.Stack, missing func(checkout.Image) error,
+	ctx context.Context, node *client.Client, stack *compose.Stack, missing func(projectfiles.Image) error,
 ) error {
 	cluster, err := node.SwarmInspect(ctx)
 	if err != nil {
@@ -178,7 +178,7 @@ func (u Upload) resolve(
 	for i, s := range stack.Secrets {
 		if s.Spec.Name == u.secret {
 			stack.Secrets[i].Spec.Data = data
-			s.Spec.Labels[checkout.LabelImage] = u.large.Image
+			s.Spec.Labels[projectfiles.LabelImage] = u.large.Image
 		}
 	}
 	return err
@@ -187,7 +187,7 @@ func (u Upload) resolve(
 // chooseName returns the usual name of an image, or its name in the stack. If the stack already uses the same files
 // under the other name, it keeps that name: a new name would be a new secret, which replaces the tasks.
 func (u Upload) chooseName(ctx context.Context, node *client.Client, stack, usual string) (string, error) {
-	own, err := stackimage.In(stack, usual)
+	own, err := imagename.In(stack, usual)
 	if err != nil {
 		return "", err
 	}
@@ -201,7 +201,7 @@ func (u Upload) chooseName(ctx context.Context, node *client.Client, stack, usua
 		return "", err
 	}
 	for _, s := range secrets {
-		if !strings.HasPrefix(s.Spec.Labels[checkout.LabelImage], other+"@") {
+		if !strings.HasPrefix(s.Spec.Labels[projectfiles.LabelImage], other+"@") {
 			continue
 		}
 		if _, err := node.ImageInspect(ctx, other); err == nil {
@@ -212,7 +212,7 @@ func (u Upload) chooseName(ctx context.Context, node *client.Client, stack, usua
 }
 
 // image describes the image without reading any file again.
-func (u Upload) image(swarmID string) (checkout.Image, error) {
+func (u Upload) image(swarmID string) (projectfiles.Image, error) {
 	hashed := sha256.New()
 	fmt.Fprintln(hashed, swarmID)
 	var size byteCounter
@@ -227,8 +227,8 @@ func (u Upload) image(swarmID string) (checkout.Image, error) {
 		_, err := io.CopyN(w, anyBytes{}, e.Size)
 		return err
 	})
-	return checkout.Image{
-		Name:    fmt.Sprintf("%s:%.16x", checkout.Repository, hashed.Sum(nil)),
+	return projectfiles.Image{
+		Name:    fmt.Sprintf("%s:%.16x", projectfiles.Repository, hashed.Sum(nil)),
 		SwarmID: swarmID,
 		Size:    int64(size),
 		Write:   func(w io.Writer) error { return writeArchive(w, u.entries, entry.copyTo) },
@@ -249,7 +249,7 @@ func (anyBytes) Read(p []byte) (int, error) { return len(p), nil }
 
 // load streams an image to an engine. Some versions of Podman refuse a compressed stream, so after a refusal it sends
 // the image again uncompressed.
-func load(ctx context.Context, node *client.Client, image checkout.Image) error {
+func load(ctx context.Context, node *client.Client, image projectfiles.Image) error {
 	refused, err := stream(ctx, node, func(w io.Writer) error { return saveCompressed(w, image) })
 	if refused != nil && err == nil {
 		refused, err = stream(ctx, node, image.Save)
@@ -282,7 +282,7 @@ func stream(ctx context.Context, node *client.Client, save func(io.Writer) error
 	return refused, nil
 }
 
-func saveCompressed(w io.Writer, image checkout.Image) error {
+func saveCompressed(w io.Writer, image projectfiles.Image) error {
 	compressed, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
 	if err != nil {
 		return err

@@ -14,16 +14,16 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Archives reads the versions of paths that a swarm has, by the IDs of their secrets.
 type Archives interface {
 	// List returns nil if the files are gone.
-	List(secret string) (checkout.Files, error)
+	List(secret string) (projectfiles.Files, error)
 	// Read returns the contents of some files, and the targets of links.
 	Read(secret string, names []string) (map[string][]byte, error)
 }
@@ -31,12 +31,12 @@ type Archives interface {
 // swarmArchives are the Archives of a manager. They serve a single call of Adapt or of a plan, which has no context.
 type swarmArchives struct {
 	ctx context.Context
-	api ownapi.Client
+	api api.Client
 }
 
-func (s swarmArchives) List(secret string) (checkout.Files, error) {
+func (s swarmArchives) List(secret string) (projectfiles.Files, error) {
 	files, err := s.api.ProjectFiles(s.ctx, secret)
-	if ownapi.StatusOf(err) == http.StatusNotFound {
+	if api.StatusOf(err) == http.StatusNotFound {
 		return nil, nil
 	}
 	return files, err
@@ -44,7 +44,7 @@ func (s swarmArchives) List(secret string) (checkout.Files, error) {
 
 func (s swarmArchives) Read(secret string, names []string) (map[string][]byte, error) {
 	contents := map[string][]byte{}
-	for some := range slices.Chunk(names, ownapi.MaxProjectFiles) {
+	for some := range slices.Chunk(names, api.MaxProjectFiles) {
 		archive, err := s.api.ReadProjectFiles(s.ctx, secret, some)
 		if err != nil {
 			return nil, err
@@ -80,7 +80,7 @@ type version struct {
 	// isDeployed is set if a service has it.
 	isDeployed bool
 	// files is nil if they are gone, or there is no version.
-	files checkout.Files
+	files projectfiles.Files
 }
 
 // lastVersion returns the newest version of a secret that a service has. If none has any, as after a rollback to
@@ -116,14 +116,14 @@ func (s *Swarm) usesSecret(name string) bool {
 
 // contentsOf returns what a volume has, and the node that has reported it. A duplicate without data may be an old one,
 // so the deployed seed stands for it, as it does if no node answers; the node is nil then.
-func (s *Swarm) contentsOf(volume string, deployed checkout.Files) (have checkout.Contents, on *Node) {
+func (s *Swarm) contentsOf(volume string, deployed projectfiles.Files) (have projectfiles.Contents, on *Node) {
 	for i, n := range s.Nodes {
-		c, err := checkout.DecodeContents(n.Contents[volume])
+		c, err := projectfiles.DecodeContents(n.Contents[volume])
 		if err != nil {
 			continue // the node does not have the volume
 		}
 		if len(c.Sent) == 0 && deployed != nil { // it has come from another node, and has no record yet
-			return checkout.Contents{Sent: deployed, HoldsData: c.HoldsData}, nil
+			return projectfiles.Contents{Sent: deployed, HoldsData: c.HoldsData}, nil
 		}
 		if c.HoldsData {
 			return c, &s.Nodes[i]
@@ -131,7 +131,7 @@ func (s *Swarm) contentsOf(volume string, deployed checkout.Files) (have checkou
 		have, on = c, &s.Nodes[i]
 	}
 	if deployed != nil {
-		return checkout.Contents{Sent: deployed}, nil
+		return projectfiles.Contents{Sent: deployed}, nil
 	}
 	return have, on
 }
@@ -140,7 +140,7 @@ func (s *Swarm) contentsOf(volume string, deployed checkout.Files) (have checkou
 func inProject(root string, names []string) []string {
 	paths := make([]string, len(names))
 	for i, name := range names {
-		paths[i] = strings.TrimSuffix(root+"/"+name, "/"+checkout.Top)
+		paths[i] = strings.TrimSuffix(root+"/"+name, "/"+projectfiles.Top)
 	}
 	return paths
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/ownport"
@@ -34,7 +34,7 @@ func Command(p *command.Program) *cli.Command {
 			"On Linux, it serves\nonly your own account.",
 		Flags: []cli.Flag{flags.Uint(&port, "port", "Port on 127.0.0.1; 0 chooses a free one")},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
-			n := network{ownapi.New(node), c.Args().First(), p.DescribeError}
+			n := network{api.New(node), c.Args().First(), p.DescribeError}
 			if _, err := n.client.Resolve(c.Context, n.name, ""); err != nil {
 				return err
 			}
@@ -57,7 +57,7 @@ func Command(p *command.Program) *cli.Command {
 
 // network connects to the tasks in a network.
 type network struct {
-	client   ownapi.Client
+	client   api.Client
 	name     string
 	describe func(error) string
 }
@@ -82,7 +82,7 @@ func (n network) dial(ctx context.Context, addr string) (net.Conn, error) {
 	defer cancel()
 	targets, err := n.client.Resolve(ctx, n.name, host)
 	switch {
-	case ownapi.StatusOf(err) == http.StatusNotFound:
+	case api.StatusOf(err) == http.StatusNotFound:
 		return nil, n.failure(replyNoHost, err)
 	case err != nil:
 		return nil, n.failure(replyNoNetwork, err)
@@ -100,7 +100,7 @@ func (n network) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 func (n network) failure(reply byte, err error) error {
-	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
+	if refusal, ok := errors.AsType[*api.Error](err); ok {
 		return &dialError{reply, cmp.Or(refusal.Message, "the node answers "+refusal.Status)}
 	}
 	return &dialError{replyNoNetwork, n.describe(err)}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,7 +21,7 @@ func (s *Swarm) Address(n swarm.Node, overSSH []netip.Addr) netip.Addr {
 		return own
 	case len(labelled) > 0:
 		return labelled[0]
-	case publicip.IsPublic(own), s.isInOurNetwork(own, overSSH):
+	case ipaddr.IsPublic(own), s.isInOurNetwork(own, overSSH):
 		return own
 	case n.ManagerStatus != nil:
 		return s.mappedAddress(overSSH)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 const (
@@ -51,7 +51,7 @@ type attempt struct {
 
 // Check connects to the ports that a node needs at an address. It returns one finding for each likely cause of closed
 // ports, or a single one that is ok. It takes one round trip if all ports answer, and connectTimeout at most.
-func (s *Swarm) Check(ctx context.Context, n swarm.Node, at netip.Addr) []ownapi.Finding {
+func (s *Swarm) Check(ctx context.Context, n swarm.Node, at netip.Addr) []api.Finding {
 	ports := s.ports(n, at)
 	attempts := make([]attempt, min(len(ports), maxPorts))
 	var all sync.WaitGroup

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // check is the name of the findings in doctor's table.
@@ -31,12 +31,12 @@ var causes = []struct {
 }
 
 // NotChecked returns the finding for a node to whose ports this computer has not connected.
-func NotChecked(reason string) []ownapi.Finding {
-	return []ownapi.Finding{{Check: check, State: ownapi.FindingOK, Found: "not checked: " + reason}}
+func NotChecked(reason string) []api.Finding {
+	return []api.Finding{{Check: check, State: api.FindingOK, Found: "not checked: " + reason}}
 }
 
 // explain returns the findings for the attempts at an address. untried is the number of further ports.
-func (s *Swarm) explain(at netip.Addr, attempts []attempt, untried int) []ownapi.Finding {
+func (s *Swarm) explain(at netip.Addr, attempts []attempt, untried int) []api.Finding {
 	by := map[outcome][]attempt{}
 	for _, a := range attempts {
 		if a.outcome == refused && a.idle {
@@ -44,7 +44,7 @@ func (s *Swarm) explain(at netip.Addr, attempts []attempt, untried int) []ownapi
 		}
 		by[a.outcome] = append(by[a.outcome], a)
 	}
-	var found []ownapi.Finding
+	var found []api.Finding
 	for _, c := range causes {
 		if len(by[c.outcome]) == 0 {
 			continue
@@ -54,7 +54,7 @@ func (s *Swarm) explain(at netip.Addr, attempts []attempt, untried int) []ownapi
 			fix += fmt.Sprintf("; nodes also use UDP %d, which only `meshswarm doctor network` can test", s.meshPort)
 		}
 		text := fmt.Sprintf("this computer cannot reach %s on TCP %s: %s", at, describe(by[c.outcome]), c.likely)
-		found = append(found, ownapi.Finding{Check: check, State: ownapi.FindingLimited, Found: text, Fix: fix})
+		found = append(found, api.Finding{Check: check, State: api.FindingLimited, Found: text, Fix: fix})
 	}
 	switch {
 	case len(found) > 0:
@@ -68,7 +68,7 @@ func (s *Swarm) explain(at netip.Addr, attempts []attempt, untried int) []ownapi
 	if untried > 0 {
 		text += fmt.Sprintf("; %d more ports were not tried", untried)
 	}
-	return []ownapi.Finding{{Check: check, State: ownapi.FindingOK, Found: text}}
+	return []api.Finding{{Check: check, State: api.FindingOK, Found: text}}
 }
 
 // describe lists ports with their purposes: "2377 (for other nodes), 80, 443 (for sites)".

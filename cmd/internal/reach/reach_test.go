@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -130,14 +130,14 @@ func TestExplain(t *testing.T) {
 		idle        bool
 		state, want string
 	}{
-		"open":                {nil, false, ownapi.FindingOK, "answers this computer on TCP 443 (for sites)"},
-		"no site yet":         {syscall.ECONNREFUSED, true, ownapi.FindingOK, "answers this computer"},
-		"nothing listens":     {syscall.ECONNREFUSED, false, ownapi.FindingLimited, "nothing listens"},
-		"the same on Windows": {winsockRefused, false, ownapi.FindingLimited, "nothing listens"},
-		"iptables":            {syscall.EHOSTUNREACH, true, ownapi.FindingLimited, "the machine's own firewall"},
-		"ip6tables":           {syscall.EACCES, true, ownapi.FindingLimited, "the machine's own firewall"},
-		"silence":             {os.ErrDeadlineExceeded, true, ownapi.FindingLimited, "security group"},
-		"no route from here":  {syscall.ENETUNREACH, false, ownapi.FindingOK, "not checked: "},
+		"open":                {nil, false, api.FindingOK, "answers this computer on TCP 443 (for sites)"},
+		"no site yet":         {syscall.ECONNREFUSED, true, api.FindingOK, "answers this computer"},
+		"nothing listens":     {syscall.ECONNREFUSED, false, api.FindingLimited, "nothing listens"},
+		"the same on Windows": {winsockRefused, false, api.FindingLimited, "nothing listens"},
+		"iptables":            {syscall.EHOSTUNREACH, true, api.FindingLimited, "the machine's own firewall"},
+		"ip6tables":           {syscall.EACCES, true, api.FindingLimited, "the machine's own firewall"},
+		"silence":             {os.ErrDeadlineExceeded, true, api.FindingLimited, "security group"},
+		"no route from here":  {syscall.ENETUNREACH, false, api.FindingOK, "not checked: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var err error

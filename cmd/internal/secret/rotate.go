@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -54,7 +54,7 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 			}
 
 			for _, name := range names {
-				made, err := ownapi.New(node).Rotate(c.Context, state.Kind(k.Name), name, data)
+				made, err := api.New(node).Rotate(c.Context, state.Kind(k.Name), name, data)
 				if err != nil {
 					return err
 				}
@@ -79,7 +79,7 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 // awaitRotation waits for the services' updates. If one fails, it waits until the swarm has restored the old content,
 // and returns an error.
 func awaitRotation(ctx context.Context, p *command.Program, node *client.Client, k *Kind, name string,
-	made ownapi.RotateResponse, quiet bool) error {
+	made api.RotateResponse, quiet bool) error {
 	var failed error
 	for _, id := range made.Services {
 		service, _, err := node.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
@@ -83,7 +83,7 @@ func EngineSocketNote(ctx context.Context, p *command.Program, node *client.Clie
 		case name == "docker.sock" || name == "podman.sock":
 			why = "the engine's socket, which does not serve the swarm's API:"
 			if !unix {
-				found, _ := ownapi.New(node).CheckNode(ctx, "self", state.NodeCheck{})
+				found, _ := api.New(node).CheckNode(ctx, "self", state.NodeCheck{})
 				socket = cmp.Or(found.Socket, socket)
 			}
 		case name == path.Base(socket) || name == "meshswarm.sock":

@@ -19,14 +19,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// While no task runs, `meshswarm cp` copies through a files task (see ownapi.Client.CreateFiles).
+// While no task runs, `meshswarm cp` copies through a files task (see api.Client.CreateFiles).
 
 // crashTime is how long the successor of a crashed task has to run before files are copied to or from it.
 const crashTime = 10 * time.Second
@@ -106,8 +106,8 @@ func (c *copier) inVolumes(
 	if err != nil {
 		return err
 	}
-	made, err := ownapi.New(node).CreateFiles(ctx, service.ID, ownapi.FilesSpec{Replica: replica})
-	if ownapi.StatusOf(err) == http.StatusForbidden {
+	made, err := api.New(node).CreateFiles(ctx, service.ID, api.FilesSpec{Replica: replica})
+	if api.StatusOf(err) == http.StatusForbidden {
 		return errCopyRole
 	}
 	if err != nil {
@@ -174,9 +174,9 @@ func (t oneOff) whileRenewed(ctx context.Context, do func(context.Context) error
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	renewing.Go(func() {
-		for ctxtime.Sleep(ctx, ownapi.FilesRenewal) == nil {
-			attempt, cancel := context.WithTimeout(ctx, 2*ownapi.FilesRenewal)
-			_ = ownapi.New(t.node).StartOneOff(attempt, t.id) // do notices if the task ends
+		for ctxtime.Sleep(ctx, api.FilesRenewal) == nil {
+			attempt, cancel := context.WithTimeout(ctx, 2*api.FilesRenewal)
+			_ = api.New(t.node).StartOneOff(attempt, t.id) // do notices if the task ends
 			cancel()
 		}
 	})
@@ -188,11 +188,11 @@ func (t oneOff) whileRenewed(ctx context.Context, do func(context.Context) error
 func (t oneOff) discard(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resultWait)
 	defer cancel()
-	api := ownapi.New(t.node)
-	if api.StopOneOff(ctx, t.id) != nil {
+	own := api.New(t.node)
+	if own.StopOneOff(ctx, t.id) != nil {
 		return
 	}
 	if _, err := t.await(ctx, swarm.TaskStateComplete); err == nil {
-		_ = api.RemoveOneOff(ctx, t.id)
+		_ = own.RemoveOneOff(ctx, t.id)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -45,7 +45,7 @@ func explainCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return &command.StatusError{Code: 64, Err: err}
 			}
-			e, raw, err := readExplanation(c.Context, ownapi.New(node), c.Args().First())
+			e, raw, err := readExplanation(c.Context, api.New(node), c.Args().First())
 			switch {
 			case err != nil:
 				return suggestIfMissing(c.Context, node, c.Args().First(), err)
@@ -61,7 +61,7 @@ func explainCommand(p *command.Program) *cli.Command {
 					return err
 				}
 				wanted := slices.Concat(devices.In(s.Spec.Labels), devices.Of(&s.Spec.TaskTemplate))
-				explainDevices(c.Context, e.Nodes, wanted, ownapi.New(node).CheckNode)
+				explainDevices(c.Context, e.Nodes, wanted, api.New(node).CheckNode)
 			}
 			if e.Egress != nil && len(e.Egress.Machine) > 0 {
 				s, err := findService(c.Context, node, c.Args().First())
@@ -78,16 +78,16 @@ func explainCommand(p *command.Program) *cli.Command {
 // explanation is what the command shows. Egress is nil for most services.
 type explanation struct {
 	sched.Explanation
-	Egress *ownapi.Egress
+	Egress *api.Egress
 	// machineRemedy is set if Egress has ports of the machine.
 	machineRemedy string
 }
 
 // readExplanation also returns the explanation as JSON, with the fields that this version does not know. A deployer
 // gets only Egress.
-func readExplanation(ctx context.Context, manager ownapi.Client, service string) (e explanation, raw []byte, _ error) {
+func readExplanation(ctx context.Context, manager api.Client, service string) (e explanation, raw []byte, _ error) {
 	raw, refusal := manager.Explain(ctx, service)
-	if refusal != nil && ownapi.StatusOf(refusal) != http.StatusForbidden {
+	if refusal != nil && api.StatusOf(refusal) != http.StatusForbidden {
 		return e, nil, refusal
 	}
 	egress, err := readEgress(ctx, manager, service)

@@ -9,17 +9,17 @@ import (
 	"strconv"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // readEgress returns nil if there is nothing to show, and for a user who may not read the service's logs.
-func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ownapi.Egress, error) {
+func readEgress(ctx context.Context, manager api.Client, service string) (*api.Egress, error) {
 	e, err := manager.Egress(ctx, service)
 	switch {
-	case ownapi.StatusOf(err) == http.StatusForbidden:
+	case api.StatusOf(err) == http.StatusForbidden:
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("ask what the service was refused: %w", err)
@@ -30,8 +30,8 @@ func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ow
 }
 
 // printMachinePorts prints the ports of their own machines for which a service's tasks lack an entry.
-func printMachinePorts(p *command.Program, ports []ownapi.MachinePort, remedy string) {
-	var refused, open []ownapi.MachinePort
+func printMachinePorts(p *command.Program, ports []api.MachinePort, remedy string) {
+	var refused, open []api.MachinePort
 	for _, port := range ports {
 		if port.StillOpen {
 			open = append(open, port)
@@ -41,18 +41,18 @@ func printMachinePorts(p *command.Program, ports []ownapi.MachinePort, remedy st
 	}
 
 	if len(refused) > 0 {
-		fmt.Fprintf(p.Out, "The service was refused %s of its own machine.\n", ownapi.MachinePortsText(refused))
+		fmt.Fprintf(p.Out, "The service was refused %s of its own machine.\n", api.MachinePortsText(refused))
 	}
 	if len(open) > 0 {
 		fmt.Fprintf(p.Out, "The service uses %s of its own machine, which its next deploy closes.\n",
-			ownapi.MachinePortsText(open))
+			api.MachinePortsText(open))
 	}
 	fmt.Fprintf(p.Out, "If it needs that, %s.\n", remedy)
 }
 
 // printEgress prints a service's list and its refusals, and then the entries that would allow them, as lines of YAML.
 // remedy is for the ports of its machine.
-func printEgress(p *command.Program, e *ownapi.Egress, remedy string) error {
+func printEgress(p *command.Program, e *api.Egress, remedy string) error {
 	if len(e.Machine) > 0 {
 		printMachinePorts(p, e.Machine, remedy)
 		if e.List == "" && !e.PublicOnly {
@@ -61,7 +61,7 @@ func printEgress(p *command.Program, e *ownapi.Egress, remedy string) error {
 		fmt.Fprintln(p.Out)
 	}
 
-	if e.List == egresslist.None {
+	if e.List == egress.None {
 		fmt.Fprintln(p.Out, "Egress list: empty, so nothing outside the swarm is allowed")
 	} else if e.List != "" {
 		fmt.Fprintf(p.Out, "Egress list: %s\n", strings.ReplaceAll(e.List, ",", ", "))
@@ -75,7 +75,7 @@ func printEgress(p *command.Program, e *ownapi.Egress, remedy string) error {
 	}
 	if len(e.Refused) == 0 {
 		which := "No destination"
-		if slices.ContainsFunc(e.Machine, func(port ownapi.MachinePort) bool { return !port.StillOpen }) {
+		if slices.ContainsFunc(e.Machine, func(port api.MachinePort) bool { return !port.StillOpen }) {
 			which = "No other destination"
 		}
 		fmt.Fprintln(p.Out, which, "was refused.")
@@ -102,7 +102,7 @@ func printEgress(p *command.Program, e *ownapi.Egress, remedy string) error {
 }
 
 // destinationText adds a name's address, and says if the confinement has caused the refusal.
-func destinationText(r ownapi.RefusedDestination, confined bool) string {
+func destinationText(r api.RefusedDestination, confined bool) string {
 	text := r.Host
 	if r.Port != 0 {
 		text = net.JoinHostPort(r.Host, fmt.Sprint(r.Port))

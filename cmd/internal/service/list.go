@@ -18,7 +18,7 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -49,7 +49,7 @@ func listCommand(p *command.Program) *cli.Command {
 func Print(
 	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags, services []swarm.Service,
 ) error {
-	runs, err := ownapi.New(node).RunsOf(ctx, services)
+	runs, err := api.New(node).RunsOf(ctx, services)
 	if err != nil {
 		return err
 	}

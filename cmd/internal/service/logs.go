@@ -22,7 +22,7 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -185,7 +185,7 @@ func serviceLogs(ctx context.Context, p *command.Program, node *client.Client, o
 		return err
 	}
 	// Docker's client has no option for until.
-	body, err := ownapi.New(node).Open(ctx, http.MethodGet,
+	body, err := api.New(node).Open(ctx, http.MethodGet,
 		"/v"+node.ClientVersion()+source.path+"?"+query.Encode(), nil)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -143,7 +143,7 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 			return format(to, l)
 		},
 	}
-	err := printer.Print(ctx, ownapi.New(s.node), s.query)
+	err := printer.Print(ctx, api.New(s.node), s.query)
 	if err == nil && !found && s.query.Deploy != 0 {
 		fmt.Fprintf(s.p.Err, "note: found no line of deploy %d: a service that a deploy leaves unchanged keeps its "+
 			"earlier number\n", s.query.Deploy)
@@ -284,6 +284,6 @@ func (s *logSearch) hasLines(ctx context.Context, q logs.Query) (found bool, war
 		found = true
 		return to
 	}}
-	_ = printer.Print(ctx, ownapi.New(s.node), q) // then the caller's error stands
+	_ = printer.Print(ctx, api.New(s.node), q) // then the caller's error stands
 	return found, warned.String()
 }

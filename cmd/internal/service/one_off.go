@@ -19,7 +19,7 @@ import (
 	"github.com/google/shlex"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -40,7 +40,7 @@ const (
 func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 	o := ExecOptions{Interactive: true, Env: opts.NewListOpts(opts.ValidateEnv)}
 	o.Terminal = func(ctx context.Context, resize ResizeFunc) (func(), error) { return rawTerminal(ctx, p, resize) }
-	spec := ownapi.OneOffSpec{Timeout: state.DefaultOneOffTimeout}
+	spec := api.OneOffSpec{Timeout: state.DefaultOneOffTimeout}
 	var entrypoint string
 	var noTTY, noDeps, removes bool
 	return &cli.Command{
@@ -106,7 +106,7 @@ type oneOff struct {
 }
 
 // runOneOff runs a command in a task of its own. Ctrl-C, and closing the terminal, stop that task.
-func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s swarm.Service, spec ownapi.OneOffSpec,
+func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s swarm.Service, spec api.OneOffSpec,
 	o *ExecOptions) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer cancel()
@@ -114,7 +114,7 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
-	made, err := ownapi.New(node).CreateOneOff(ctx, s.ID, spec)
+	made, err := api.New(node).CreateOneOff(ctx, s.ID, spec)
 	if err != nil {
 		return err
 	}
@@ -132,14 +132,14 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 		}
 		return err
 	}
-	failed := ownapi.New(node).StopOneOff(cleanup, t.id)
+	failed := api.New(node).StopOneOff(cleanup, t.id)
 	if failed == nil && started {
 		fmt.Fprintln(p.Err, "Stopping the command")
 		if _, failed = t.await(cleanup, swarm.TaskStateComplete); failed == nil {
 			t.remove(cleanup)
 		}
 	} else if failed == nil {
-		_ = ownapi.New(node).RemoveOneOff(cleanup, t.id) // it has no output, so it may stay if it has not ended yet
+		_ = api.New(node).RemoveOneOff(cleanup, t.id) // it has no output, so it may stay if it has not ended yet
 	}
 	switch {
 	case failed != nil && started:
@@ -163,7 +163,7 @@ func (t oneOff) lostOutput(cause error) error {
 
 // remove deletes the task of a command that has ended, and with it the output.
 func (t oneOff) remove(ctx context.Context) {
-	err := ownapi.New(t.node).RemoveOneOff(ctx, t.id)
+	err := api.New(t.node).RemoveOneOff(ctx, t.id)
 	if err != nil && !errdefs.IsNotFound(err) { // its service may have been removed
 		fmt.Fprintf(t.p.Err, "warning: the output stays in the log of task %s: %v\n", t.id, err)
 	}
@@ -187,7 +187,7 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 	if !o.Interactive && !o.Tty {
 		_ = stream.CloseWrite()
 	}
-	if err := ownapi.New(t.node).StartOneOff(ctx, t.id); err != nil {
+	if err := api.New(t.node).StartOneOff(ctx, t.id); err != nil {
 		return false, err
 	}
 	task, err := t.await(ctx, swarm.TaskStateRunning)

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // Profiles gives `run` the services of a Compose project's inactive profiles.
@@ -59,7 +59,7 @@ func findRunnable(ctx context.Context, node *client.Client, profiles Profiles, n
 }
 
 // useOwnCommand makes a one-off command run its service's command, if the user has given none.
-func useOwnCommand(spec *ownapi.OneOffSpec, s swarm.Service) {
+func useOwnCommand(spec *api.OneOffSpec, s swarm.Service) {
 	if len(spec.Command)+len(spec.Entrypoint) == 0 {
 		spec.Command = s.Spec.TaskTemplate.ContainerSpec.Args
 	}

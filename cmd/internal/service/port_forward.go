@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/ownport"
@@ -98,8 +98,8 @@ func forward(
 	if err != nil {
 		return err
 	}
-	to, answers, err := ownapi.New(node).DialTask(ctx, tasks[0].id, port)
-	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
+	to, answers, err := api.New(node).DialTask(ctx, tasks[0].id, port)
+	if refusal, ok := errors.AsType[*api.Error](err); ok {
 		return errors.New(cmp.Or(refusal.Message, "the node answers "+refusal.Status))
 	}
 	if err != nil {

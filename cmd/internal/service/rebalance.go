@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -40,7 +40,7 @@ func rebalance(ctx context.Context, p *command.Program, node *client.Client, nam
 	if err != nil {
 		return err
 	}
-	planned, err := ownapi.New(node).Rebalance(ctx, service.ID)
+	planned, err := api.New(node).Rebalance(ctx, service.ID)
 	if err != nil {
 		return err
 	}

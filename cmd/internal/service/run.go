@@ -19,7 +19,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -40,7 +40,7 @@ func runCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			run, err := ownapi.New(node).Run(c.Context, service.ID)
+			run, err := api.New(node).Run(c.Context, service.ID)
 			if err != nil || detach {
 				return err
 			}
@@ -88,7 +88,7 @@ func (f *runFollower) follow(ctx context.Context) error {
 // poll prints what is new. If the run has ended, the error is its outcome.
 func (f *runFollower) poll(ctx context.Context) (hasEnded bool, err error) {
 	name := f.service.Spec.Name
-	all, err := ownapi.New(f.node).Runs(ctx)
+	all, err := api.New(f.node).Runs(ctx)
 	if err != nil {
 		return false, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
@@ -31,17 +31,17 @@ func noteRefusals(
 	if !hasFailed || errors.Is(outcome, errReaderLeft) || ctx.Err() != nil {
 		return
 	}
-	e, err := ownapi.New(node).Egress(ctx, s.ID)
+	e, err := api.New(node).Egress(ctx, s.ID)
 	if err != nil {
 		return // the command's own failure matters more
 	}
 
-	if ports := slices.DeleteFunc(e.Machine, func(p ownapi.MachinePort) bool { return p.StillOpen }); len(ports) > 0 {
+	if ports := slices.DeleteFunc(e.Machine, func(p api.MachinePort) bool { return p.StillOpen }); len(ports) > 0 {
 		fmt.Fprintf(p.Err, "note: the service was refused %s of its own machine: if it needs that, %s\n",
-			ownapi.MachinePortsText(ports), machineRemedy(ctx, node, &s.Spec))
+			api.MachinePortsText(ports), machineRemedy(ctx, node, &s.Spec))
 	}
 
-	recent := slices.DeleteFunc(e.Refused, func(r ownapi.RefusedDestination) bool {
+	recent := slices.DeleteFunc(e.Refused, func(r api.RefusedDestination) bool {
 		return r.Last.Before(began.Add(-clockMargin))
 	})
 	for _, r := range recent[:min(len(recent), maxRefusedInNote)] {
@@ -55,6 +55,6 @@ func noteRefusals(
 
 // machineRemedy says how this user opens its machine to a service.
 func machineRemedy(ctx context.Context, node *client.Client, spec *swarm.ServiceSpec) string {
-	who, _ := ownapi.New(node).Self(ctx) // without an answer, the advice is an admin's
-	return ownapi.MachineRemedy(spec, who.Scope != nil)
+	who, _ := api.New(node).Self(ctx) // without an answer, the advice is an admin's
+	return api.MachineRemedy(spec, who.Scope != nil)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // nodeAnswering returns a node with answers by the last element of a path.
@@ -45,9 +45,9 @@ func serviceOfShop(id, key string) swarm.Service {
 
 func TestFailedRunNamesRefusals(t *testing.T) {
 	began := time.Unix(1e9, 0)
-	node := nodeAnswering(t, map[string]any{"egress": ownapi.Egress{
-		Machine: []ownapi.MachinePort{{Protocol: "tcp", Port: 9001}},
-		Refused: []ownapi.RefusedDestination{
+	node := nodeAnswering(t, map[string]any{"egress": api.Egress{
+		Machine: []api.MachinePort{{Protocol: "tcp", Port: 9001}},
+		Refused: []api.RefusedDestination{
 			{Host: "new.test", Port: 443, Entry: "new.test:443", Last: began},
 			{Host: "old.test", Last: began.Add(-time.Hour)},
 		},
@@ -59,7 +59,7 @@ func TestFailedRunNamesRefusals(t *testing.T) {
 	}
 
 	want := "note: the service was refused port 9001/tcp of its own machine: if it needs that, add `" +
-		egresslist.MachineLine + "` to the service\n" +
+		egress.MachineLine + "` to the service\n" +
 		"note: the service was refused new.test:443: if it needs that, add `- \"new.test:443\"` to its x-egress\n"
 	if out.String() != want {
 		t.Errorf("got:\n%swant:\n%s", &out, want)
@@ -68,7 +68,7 @@ func TestFailedRunNamesRefusals(t *testing.T) {
 
 func TestExplainDoesNotDenyTheMachinesRefusal(t *testing.T) {
 	var out strings.Builder
-	e := &ownapi.Egress{List: "a.test", Machine: []ownapi.MachinePort{{Protocol: "tcp", Port: 9001}}}
+	e := &api.Egress{List: "a.test", Machine: []api.MachinePort{{Protocol: "tcp", Port: 9001}}}
 	err := printEgress(&command.Program{Out: &out}, e, "add the line")
 	if err != nil || !strings.HasSuffix(out.String(), "No other destination was refused.\n") {
 		t.Errorf("got %v and:\n%s", err, &out)

@@ -11,11 +11,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/siteguard"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 const webUsage = "HOST[/PATH]:PORT[,OPTION…], HOST,redirect=HOST or HOST[/PATH],status=CODE. Options: http, strip, " +
@@ -108,7 +108,7 @@ func checkOldSwarmGuards(
 		return nil
 	}
 
-	level, err := ownapi.New(node).Level(ctx)
+	level, err := api.New(node).Level(ctx)
 	if err != nil || feature.InheritedGuards.At(level) {
 		return err
 	}
@@ -196,7 +196,7 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 	if spec.Labels[state.LabelWeb] == "" {
 		return nil
 	}
-	if _, err := ownapi.New(node).Level(ctx); err != nil { // a swarm that is too old would ignore these defaults
+	if _, err := api.New(node).Level(ctx); err != nil { // a swarm that is too old would ignore these defaults
 		return err
 	}
 
@@ -208,7 +208,7 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 			spec.RollbackConfig.Order = ""
 		}
 	}
-	defaults.New().Apply(spec, defaults.OfSites)
+	stackdefaults.New().Apply(spec, stackdefaults.OfSites)
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -31,7 +31,7 @@ func TestOldSwarmGuards(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				w.Header().Set(ownapi.LevelHeader, strconv.Itoa(c.level))
+				w.Header().Set(api.LevelHeader, strconv.Itoa(c.level))
 			}))
 			defer server.Close()
 

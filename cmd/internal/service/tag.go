@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 )
@@ -37,18 +37,18 @@ func (t *Tag) has(annotation string) bool { return t.Found.Descriptor.Annotation
 
 // IsConfirmed reports whether the image is the one that a registry has for the tag now.
 func (t *Tag) IsConfirmed() bool {
-	return t.Err == nil && !t.inSwarm && !t.has(ownapi.AnnotationUnchecked)
+	return t.Err == nil && !t.inSwarm && !t.has(api.AnnotationUnchecked)
 }
 
 // IsUnpushed reports whether the swarm has built the image, and no registry is known to have it.
-func (t *Tag) IsUnpushed() bool { return t.has(ownapi.AnnotationUnpushed) }
+func (t *Tag) IsUnpushed() bool { return t.has(api.AnnotationUnpushed) }
 
 // IsBuild reports whether the image was built on a manager, instead of being loaded or pulled.
-func (t *Tag) IsBuild() bool { return t.IsUnpushed() || t.has(ownapi.AnnotationOfEngine) }
+func (t *Tag) IsBuild() bool { return t.IsUnpushed() || t.has(api.AnnotationOfEngine) }
 
 // IsPulled reports whether the image has come from a registry.
 func (t *Tag) IsPulled() bool {
-	return t.Err == nil && t.Found.Descriptor.MediaType != ownapi.MediaTypeLocal
+	return t.Err == nil && t.Found.Descriptor.MediaType != api.MediaTypeLocal
 }
 
 // LookUpTag asks a manager which image a tag refers to. auth is the login that the services will store, or "". Without
@@ -65,7 +65,7 @@ func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, nam
 		return t
 	}
 	found, err := node.DistributionInspect(ctx, name, login)
-	if err != nil || found.Descriptor.Annotations[ownapi.AnnotationUnchecked] != "" {
+	if err != nil || found.Descriptor.Annotations[api.AnnotationUnchecked] != "" {
 		return t
 	}
 	// A manager answers for a digest if it has the image, or can pull it.
@@ -75,7 +75,7 @@ func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, nam
 
 // LookUpInSwarm asks a manager which of the swarm's own images a name refers to.
 func LookUpInSwarm(ctx context.Context, node *client.Client, name string) *Tag {
-	known, err := ownapi.New(node).KnownTag(ctx, name)
+	known, err := api.New(node).KnownTag(ctx, name)
 	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
 		known.Image, err = knownToLastRelease(ctx, node, name), nil
 	}
@@ -112,7 +112,7 @@ func SwarmsTag(name string, found registry.DistributionInspect) *Tag {
 
 // IsLost reports whether a manager's answer is about a build that no node has which is up.
 func IsLost(i registry.DistributionInspect) bool {
-	return i.Descriptor.Annotations[ownapi.AnnotationLost] != ""
+	return i.Descriptor.Annotations[api.AnnotationLost] != ""
 }
 
 // CheckNotLost refuses a tag whose newest build cannot be had, because an older one would look like a success.
@@ -121,7 +121,7 @@ func CheckNotLost(tag string, i registry.DistributionInspect) error {
 		return nil
 	}
 	return fmt.Errorf("the newest image %s is only on node %s, which is down: build or load it again, or start that "+
-		"node\nNothing was changed", tag, i.Descriptor.Annotations[ownapi.AnnotationLost])
+		"node\nNothing was changed", tag, i.Descriptor.Annotations[api.AnnotationLost])
 }
 
 func imageOf(t swarm.TaskSpec) string { return command.ValueOf(t.ContainerSpec).Image }

@@ -11,11 +11,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // retryPauses are the pauses before a registry is asked again, for a command that would fail without its answer.
@@ -49,7 +49,7 @@ func (u TagUser) image() string { return imageOf(command.ValueOf(u.Has)) }
 // runs reports whether the service already has the image that a tag was resolved to.
 func (u TagUser) runs(t *Tag) bool {
 	id := t.Found.Descriptor.Digest.String()
-	return strings.HasSuffix(u.image(), "@"+id) || stackimage.IsUnique(u.image(), id)
+	return strings.HasSuffix(u.image(), "@"+id) || imagename.IsUnique(u.image(), id)
 }
 
 // Choice is what a service gets for a tag.
@@ -160,7 +160,7 @@ func (t *Tag) isDenied() bool {
 // Why returns the reason why no registry has confirmed the tag.
 func (t *Tag) Why() string {
 	if t.Err == nil {
-		return output.OneLine(shortCause(t.Found.Descriptor.Annotations[ownapi.AnnotationUnchecked]))
+		return output.OneLine(shortCause(t.Found.Descriptor.Annotations[api.AnnotationUnchecked]))
 	}
 	return output.OneLine(strings.TrimPrefix(t.Err.Error(), "Error response from daemon: "))
 }
@@ -177,7 +177,7 @@ func hasStoredLogin(ctx context.Context, node *client.Client, tag string, u TagU
 	if u.Has == nil {
 		return false
 	}
-	known, err := ownapi.New(node).KnownTag(ctx, tag)
+	known, err := api.New(node).KnownTag(ctx, tag)
 	return err == nil && slices.Contains(known.WithLogin, u.Name)
 }
 

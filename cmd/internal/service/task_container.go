@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -113,7 +113,7 @@ func TaskEngine(p *command.Program, taskID string) (*client.Client, error) {
 		IdleConnTimeout: 30 * time.Second,
 	}
 	return client.NewClientWithOpts(
-		client.WithHost(ownapi.New(node).TaskEngine(taskID)),
+		client.WithHost(api.New(node).TaskEngine(taskID)),
 		client.WithHTTPClient(&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}),
 		client.WithAPIVersionNegotiation(), client.WithUserAgent("meshswarm/"+command.Version),
 	)

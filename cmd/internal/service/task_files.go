@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // Files reads single files of a running task, as `meshswarm cp` does. It serves one step of a command, whose context it
@@ -34,28 +34,28 @@ func OpenFiles(ctx context.Context, p *command.Program, node *client.Client, ser
 }
 
 // Entry describes a path in the task, or returns fs.ErrNotExist. It hashes a file only if that has the given size.
-func (f *Files) Entry(at string, size int64) (checkout.Entry, error) {
+func (f *Files) Entry(at string, size int64) (projectfiles.Entry, error) {
 	archive, _, err := f.engine.CopyFromContainer(f.ctx, taskContainer, at)
 	if errdefs.IsNotFound(err) {
 		// The answer is the same if the task has just ended.
 		if _, err := f.engine.ContainerStatPath(f.ctx, taskContainer, "/"); err != nil {
-			return checkout.Entry{}, err
+			return projectfiles.Entry{}, err
 		}
-		return checkout.Entry{}, fs.ErrNotExist
+		return projectfiles.Entry{}, fs.ErrNotExist
 	} else if err != nil {
-		return checkout.Entry{}, err
+		return projectfiles.Entry{}, err
 	}
 	defer archive.Close()
 
 	r := tar.NewReader(archive)
 	h, err := r.Next()
 	if err != nil {
-		return checkout.Entry{}, err
+		return projectfiles.Entry{}, err
 	}
 
-	e := checkout.EntryOf(h)
-	if e.Kind == checkout.File && e.Size == size {
-		e.Hash, err = checkout.Hash(r)
+	e := projectfiles.EntryOf(h)
+	if e.Kind == projectfiles.File && e.Size == size {
+		e.Hash, err = projectfiles.Hash(r)
 	}
 	return e, err
 }

@@ -4,14 +4,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // keepUnnamed lets a new service keep its unnamed volumes from task to task, as in a stack, if it is a database server
 // or asks for copies. The user's own label counts more.
 func keepUnnamed(spec *swarm.ServiceSpec) {
 	policy, _ := state.ParseCopyPolicy(spec.Labels)
-	hasData := policy.Active() || database.IsServer(spec.TaskTemplate.ContainerSpec.Image)
+	hasData := policy.Active() || dbimage.IsServer(spec.TaskTemplate.ContainerSpec.Image)
 	if _, given := spec.Labels[state.LabelKeepUnnamed]; given || !hasData || state.ModeOf(spec.Mode).Job() {
 		return
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // buildChooser decides where the images with a build section come from.
@@ -188,12 +188,12 @@ func hasImage(s swarm.Service, tag string) bool {
 // node has any more, as after a recovery.
 func (c *buildChooser) hasLostImage(ctx context.Context, s swarm.Service) bool {
 	runs := imageOfSpec(s.Spec)
-	mayBeAdmins := c.o.deployer && !stackimage.IsReserved(runs) // which a deployer cannot look for
+	mayBeAdmins := c.o.deployer && !imagename.IsReserved(runs) // which a deployer cannot look for
 	if command.ValueOf(s.ServiceStatus).RunningTasks > 0 || mayBeAdmins {
 		return false
 	}
 	found, err := c.node.DistributionInspect(ctx, runs, "")
-	if found.Descriptor.Annotations[ownapi.AnnotationOffSite] != "" {
+	if found.Descriptor.Annotations[api.AnnotationOffSite] != "" {
 		return !c.o.noBuild && !c.o.Sealed
 	}
 	if strings.Contains(runs, "@") { // it may be in a registry that does not answer

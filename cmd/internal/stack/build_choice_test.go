@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/opencontainers/go-digest"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
@@ -45,11 +45,11 @@ func (m *imageManager) own() *registry.DistributionInspect {
 	}
 	var found registry.DistributionInspect
 	found.Descriptor.Digest = digest.Digest(digestOf(m.inSwarm))
-	found.Descriptor.Annotations = map[string]string{ownapi.AnnotationUnchecked: "no answer"}
+	found.Descriptor.Annotations = map[string]string{api.AnnotationUnchecked: "no answer"}
 	if m.origin != "pulled" {
-		found.Descriptor.MediaType = ownapi.MediaTypeLocal
+		found.Descriptor.MediaType = api.MediaTypeLocal
 	}
-	marks := map[string]string{"built": ownapi.AnnotationUnpushed, "docker": ownapi.AnnotationOfEngine}
+	marks := map[string]string{"built": api.AnnotationUnpushed, "docker": api.AnnotationOfEngine}
 	found.Descriptor.Annotations[marks[m.origin]] = "true"
 	return &found
 }
@@ -70,9 +70,9 @@ func (m *imageManager) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch path := r.URL.Path; {
 	case strings.HasSuffix(path, "/services"):
 		answer = m.deployed()
-	case strings.HasSuffix(path, ownapi.PathKnownTag):
-		known := ownapi.KnownTag{Image: m.own()}
-		name := r.FormValue(ownapi.ParamImage)
+	case strings.HasSuffix(path, api.PathKnownTag):
+		known := api.KnownTag{Image: m.own()}
+		name := r.FormValue(api.ParamImage)
 		if name != m.tag && !strings.Contains(name, strings.Repeat(m.inSwarm, 12)) {
 			known.Image = nil
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/client"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
@@ -32,7 +32,7 @@ type stackBuild struct {
 	spec *compose.Build
 	id   string
 	// described is the build as the managers record it.
-	described ownapi.Build
+	described api.Build
 }
 
 // buildAll runs the builds in turn.
@@ -89,7 +89,7 @@ func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuil
 	if done.described, err = build.Describe(b.stack.Name); err != nil {
 		return done, err
 	}
-	plan, err := ownapi.New(b.node).PlanBuild(ctx, done.described)
+	plan, err := api.New(b.node).PlanBuild(ctx, done.described)
 	if err != nil {
 		return done, err
 	}
@@ -102,7 +102,7 @@ func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuil
 		return b.build(ctx, s)
 	}
 
-	build.ID = ownapi.BuildOfDeploy
+	build.ID = api.BuildOfDeploy
 	fmt.Fprintln(b.p.Out, "Building image", s.Build.Tag)
 	done.id, err = build.Run(ctx, b.p, b.node, b.o.Quiet)
 	return done, err
@@ -130,7 +130,7 @@ func (b *stackBuilder) use(ctx context.Context, s *compose.Service, build stackB
 		return err
 	}
 	build.described.Tags = append([]string{named.Tag}, named.Tags...)
-	tagged, err := ownapi.New(b.node).TagBuild(ctx, build.id, build.described)
+	tagged, err := api.New(b.node).TagBuild(ctx, build.id, build.described)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // imageSource is where a deploy gets an image from.
@@ -143,21 +143,21 @@ func runsBuild(spec swarm.ServiceSpec) bool {
 	return isBuildOf(imageOfSpec(spec), spec.Labels[compose.LabelImage])
 }
 
-// shortID matches the end of a name that stackimage.Unique has made.
+// shortID matches the end of a name that imagename.Unique has made.
 var shortID = regexp.MustCompile(`-[0-9a-f]{12}$`)
 
 // isBuildOf reports whether name is one that a deploy gives its builds of a tag.
 func isBuildOf(name, tag string) bool {
-	if stack := stackimage.StackOf(name); stack != "" {
-		tag, _ = stackimage.In(stack, tag) // Unique refuses the empty result of an error
+	if stack := imagename.StackOf(name); stack != "" {
+		tag, _ = imagename.In(stack, tag) // Unique refuses the empty result of an error
 	}
-	unique, err := stackimage.Unique(tag, "sha256:"+strings.TrimPrefix(shortID.FindString(name), "-"))
+	unique, err := imagename.Unique(tag, "sha256:"+strings.TrimPrefix(shortID.FindString(name), "-"))
 	return err == nil && unique == name
 }
 
 // isImage reports whether the name of a build stands for the image with a digest, which is its ID or a registry's.
 func isImage(ctx context.Context, node *client.Client, name, digest string) bool {
-	if stackimage.IsUnique(name, digest) {
+	if imagename.IsUnique(name, digest) {
 		return true
 	}
 	known := service.LookUpInSwarm(ctx, node, name)

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -22,7 +22,7 @@ const maxCheck = 4 << 20
 // nothing.
 func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	var steps []planStep
-	request := ownapi.DryRunRequest{Stack: plan.stack.Name, Sites: plan.listedSites(), Restores: plan.restores != nil}
+	request := api.DryRunRequest{Stack: plan.stack.Name, Sites: plan.listedSites(), Restores: plan.restores != nil}
 	request.Listed = plan.mayLosePorts()
 	for _, s := range plan.steps {
 		if s.change == nil {
@@ -47,7 +47,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		plan.dryRunNote("the stack is too large for the managers to check it before it is deployed")
 		return nil
 	}
-	answer, err := ownapi.New(plan.node).DryRun(ctx, request)
+	answer, err := api.New(plan.node).DryRun(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 
 // refusalErrors returns an error with everything that the managers refused, each with its place in the files. It omits
 // what only follows from another refusal, such as a service whose network was refused.
-func (plan *stackPlan) refusalErrors(steps []planStep, answer ownapi.DryRunResponse) error {
+func (plan *stackPlan) refusalErrors(steps []planStep, answer api.DryRunResponse) error {
 	refused := answer.Refused
 	missing := map[string]bool{}
 	for _, r := range refused {
@@ -104,16 +104,16 @@ func references(s *swarm.ServiceSpec) []string {
 }
 
 // changeTo is a request to create an object with this spec.
-func changeTo(spec any) func() (ownapi.Change, error) {
-	return func() (ownapi.Change, error) {
+func changeTo(spec any) func() (api.Change, error) {
+	return func() (api.Change, error) {
 		text, err := json.Marshal(spec)
-		return ownapi.Change{Spec: text}, err
+		return api.Change{Spec: text}, err
 	}
 }
 
 // changeOf is a request to change an existing service to this spec, or to remove it if the spec is nil.
-func changeOf(have swarm.Service, spec any) func() (ownapi.Change, error) {
-	return func() (ownapi.Change, error) {
+func changeOf(have swarm.Service, spec any) func() (api.Change, error) {
+	return func() (api.Change, error) {
 		c, err := changeTo(spec)()
 		c.ID, c.Version = have.ID, have.Version.Index
 		return c, err

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
@@ -80,15 +80,15 @@ func (plan *stackPlan) wasRotated(ctx context.Context, k *stackContent, known []
 		}
 	}
 
-	api := ownapi.New(plan.node)
-	level, err := api.Level(ctx)
+	own := api.New(plan.node)
+	level, err := own.Level(ctx)
 	if err != nil || !feature.RotatedContents.At(level) {
 		return false, err
 	}
 
 	name := state.ContentName{Kind: state.Kind(k.Name), Stack: plan.stack.Name, Name: want.Name}
-	rotated, err := api.WasRotated(ctx, name, want.Data)
-	if ownapi.StatusOf(err) == http.StatusNotFound { // a node without the route has no records
+	rotated, err := own.WasRotated(ctx, name, want.Data)
+	if api.StatusOf(err) == http.StatusNotFound { // a node without the route has no records
 		return false, nil
 	}
 	return rotated, err

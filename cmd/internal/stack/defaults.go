@@ -9,11 +9,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // This file gives a plan's services the defaults of their stack (state/stackdefaults).
@@ -21,9 +21,9 @@ import (
 // stackDefaults is what a plan knows of its stack's defaults.
 type stackDefaults struct {
 	// defaults are those of this deploy, and before those that the stack had. They differ if it adopts today's.
-	defaults, before defaults.Stack
+	defaults, before stackdefaults.Stack
 	// decided has the defaults that the files leave open, by service.
-	decided map[string][]*defaults.Default
+	decided map[string][]*stackdefaults.Default
 	// held has a line for each default that a service does not get yet, with the reason.
 	held []string
 }
@@ -43,7 +43,7 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 		return nil
 	}
 	var err error
-	if _, o.hasOpenMachines, err = ownapi.New(node).LevelAndMachines(ctx); err != nil {
+	if _, o.hasOpenMachines, err = api.New(node).LevelAndMachines(ctx); err != nil {
 		return err
 	}
 
@@ -51,14 +51,14 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 	if err != nil {
 		return err
 	}
-	history, err := ownapi.New(node).Deploys(ctx, stack)
+	history, err := api.New(node).Deploys(ctx, stack)
 	if err != nil {
 		return err
 	}
 	record := recordOf(history)
-	found := defaults.New()
+	found := stackdefaults.New()
 	if slices.ContainsFunc(services, func(s swarm.Service) bool { return !isTemporary(s) }) {
-		found = defaults.Existing(record, nil, nil)
+		found = stackdefaults.Existing(record, nil, nil)
 	}
 	if record != nil {
 		found.Noted = record.Noted
@@ -70,7 +70,7 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 func isTemporary(s swarm.Service) bool { return s.Spec.Labels[state.LabelTemporary] != "" }
 
 // hasDefault reports whether the stack has a default, or is adopting it. askDefaults has to come first.
-func (o *Options) hasDefault(d *defaults.Default) bool {
+func (o *Options) hasDefault(d *stackdefaults.Default) bool {
 	return o.adopt || o.found.Has(d)
 }
 
@@ -85,9 +85,9 @@ func (plan *stackPlan) decideDefaults() {
 		keepRenewal(spec, deployed[spec.Name])
 		files[spec.Name] = spec
 	}
-	plan.before = defaults.New()
+	plan.before = stackdefaults.New()
 	if len(deployed) > 0 {
-		plan.before = defaults.Existing(recordOf(plan.history), deployed, files)
+		plan.before = stackdefaults.Existing(recordOf(plan.history), deployed, files)
 	}
 	asked := plan.stack.SafeDeploys
 	plan.before.OptedOut = asked != nil && !*asked
@@ -101,10 +101,10 @@ func (plan *stackPlan) decideDefaults() {
 
 // applyDefaults gives the services the labels that their files leave out.
 func (plan *stackPlan) applyDefaults() {
-	plan.decided = map[string][]*defaults.Default{}
+	plan.decided = map[string][]*stackdefaults.Default{}
 	for i := range plan.stack.Services {
 		spec := &plan.stack.Services[i].Spec
-		plan.decided[spec.Name] = plan.defaults.Apply(spec, defaults.OfServices)
+		plan.decided[spec.Name] = plan.defaults.Apply(spec, stackdefaults.OfServices)
 	}
 }
 
@@ -115,7 +115,7 @@ func (plan *stackPlan) holdDefaults(ctx context.Context, s *compose.Service) err
 	if !exists {
 		return nil
 	}
-	changed := slices.DeleteFunc(slices.Clone(plan.decided[s.Spec.Name]), func(d *defaults.Default) bool {
+	changed := slices.DeleteFunc(slices.Clone(plan.decided[s.Spec.Name]), func(d *stackdefaults.Default) bool {
 		return d.In(s.Spec.Labels) == d.In(have.Spec.Labels)
 	})
 	wouldRunAgain := plan.wouldRunAgain(s.Spec, have.Spec, changed)
@@ -140,7 +140,7 @@ func (plan *stackPlan) holdDefaults(ctx context.Context, s *compose.Service) err
 }
 
 // wouldRunAgain reports whether a job would be updated only for some changed defaults.
-func (plan *stackPlan) wouldRunAgain(next, have swarm.ServiceSpec, changed []*defaults.Default) bool {
+func (plan *stackPlan) wouldRunAgain(next, have swarm.ServiceSpec, changed []*stackdefaults.Default) bool {
 	if !state.ModeOf(next.Mode).Job() || state.Scheduled(&next) || len(changed) == 0 {
 		return false
 	}
@@ -153,10 +153,10 @@ func (plan *stackPlan) wouldRunAgain(next, have swarm.ServiceSpec, changed []*de
 }
 
 // whyHeld returns why a default would hide or strand the data of an existing service, with a remedy, or "".
-func (plan *stackPlan) whyHeld(ctx context.Context, d *defaults.Default, s *compose.Service,
+func (plan *stackPlan) whyHeld(ctx context.Context, d *stackdefaults.Default, s *compose.Service,
 	have *swarm.ServiceSpec) (string, error) {
 	switch {
-	case d == defaults.SharedVolumes && state.SharesVolumes(&s.Spec):
+	case d == stackdefaults.SharedVolumes && state.SharesVolumes(&s.Spec):
 		apart, err := plan.hasDataApart(ctx, &s.Spec)
 		if apart {
 			return fmt.Sprintf("it has volumes on several nodes, so new tasks would wait: bring them together (see "+
@@ -164,11 +164,11 @@ func (plan *stackPlan) whyHeld(ctx context.Context, d *defaults.Default, s *comp
 				state.LabelVolumePlacement, state.VolumesPerNode), nil
 		}
 		return "", err
-	case d == defaults.ImageVolumes && !plan.replacesTasks(s, have):
+	case d == stackdefaults.ImageVolumes && !plan.replacesTasks(s, have):
 		paths, err := plan.droppedPaths(ctx, have)
 		if len(paths) > 0 { // with the label, checkDropped would let a later deploy lose them
 			return fmt.Sprintf("its next tasks start without what the running ones have written to %s: save it with "+
-				"`%s`", paths[0], ownapi.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer)), nil
+				"`%s`", paths[0], api.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer)), nil
 		}
 		return "", err
 	}
@@ -187,13 +187,13 @@ func (plan *stackPlan) record() *state.StackRecord {
 
 // restoredDefaults returns the defaults for the sites that a rollback restores. It has the setting of the last deploy
 // in place of x-safe-deploys.
-func (plan *stackPlan) restoredDefaults() defaults.Stack {
+func (plan *stackPlan) restoredDefaults() stackdefaults.Stack {
 	deployed := map[string]*swarm.ServiceSpec{}
 	for name, s := range plan.have.services {
 		deployed[name] = &s.Spec
 	}
-	stack := defaults.Existing(recordOf(plan.history), deployed, nil)
+	stack := stackdefaults.Existing(recordOf(plan.history), deployed, nil)
 	stack.Safe = plan.history[len(plan.history)-1].Safe
-	stack.OptedOut = !stack.Safe && stack.Has(defaults.SafeDeploys)
+	stack.OptedOut = !stack.Safe && stack.Has(stackdefaults.SafeDeploys)
 	return stack
 }

@@ -7,14 +7,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // This file tells the user what today's defaults would change for an older stack, or do change with --adopt-defaults.
 
 // newerDefault is a default that the stack did not have, with the services that it concerns.
 type newerDefault struct {
-	*defaults.Default
+	*stackdefaults.Default
 	services []string
 }
 
@@ -28,10 +28,10 @@ func (n newerDefault) String() string {
 
 // newerDefaults returns the defaults that the deploy adopts, or without --adopt-defaults those that it could adopt.
 func (plan *stackPlan) newerDefaults() (all []newerDefault) {
-	if plan.before.Defaults >= defaults.Today {
+	if plan.before.Defaults >= stackdefaults.Today {
 		return nil
 	}
-	for _, d := range defaults.OfServices {
+	for _, d := range stackdefaults.OfServices {
 		newer := newerDefault{Default: d}
 		for i := range plan.stack.Services {
 			if s := &plan.stack.Services[i]; plan.gainsDefault(d, s) {
@@ -43,13 +43,13 @@ func (plan *stackPlan) newerDefaults() (all []newerDefault) {
 		}
 	}
 	if services := plan.o.paths.NewDevices; len(services) > 0 {
-		all = append(all, newerDefault{defaults.Devices, services})
+		all = append(all, newerDefault{stackdefaults.Devices, services})
 	}
 	return all
 }
 
 // gainsDefault reports whether a service gets a default by adopting it, or would.
-func (plan *stackPlan) gainsDefault(d *defaults.Default, s *compose.Service) bool {
+func (plan *stackPlan) gainsDefault(d *stackdefaults.Default, s *compose.Service) bool {
 	if !plan.o.adopt {
 		return slices.Contains(plan.before.Lacks(&s.Spec), d)
 	}
@@ -84,7 +84,7 @@ func describeDefaults(newer []newerDefault, paths []string) (lines []string) {
 		lines = append(lines, n.String())
 	}
 	for _, change := range paths {
-		lines = append(lines, defaults.ProjectPaths.Name+": "+output.OneLine(change))
+		lines = append(lines, stackdefaults.ProjectPaths.Name+": "+output.OneLine(change))
 	}
 	return lines
 }
@@ -113,12 +113,12 @@ func (plan *stackPlan) noteOlderSites() {
 		have := plan.have.services[s.Spec.Name]
 		isFirstSite := !hasSites(&have.Spec)
 		lacks := plan.before.Lacks(&s.Spec)
-		if !isFirstSite || !slices.Contains(lacks, defaults.Order) {
+		if !isFirstSite || !slices.Contains(lacks, stackdefaults.Order) {
 			continue
 		}
-		labels := []string{defaults.Order.Label()}
-		if slices.Contains(lacks, defaults.Probes) {
-			labels = append(labels, defaults.Probes.Label())
+		labels := []string{stackdefaults.Order.Label()}
+		if slices.Contains(lacks, stackdefaults.Probes) {
+			labels = append(labels, stackdefaults.Probes.Label())
 		}
 		plan.dryRunNote("%sservice %s gets a site, but its updates still stop the old task first, because it may "+
 			"rely on running only once. If it does not, add %s under deploy.labels", at(s), s.Spec.Name,

@@ -11,9 +11,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // deployCase is a deploy of files over the services in running, which have only the labels that are written there.
@@ -21,7 +21,7 @@ type deployCase struct {
 	files, running string
 	// runsOn has a node for each running task of service a.
 	runsOn []string
-	stats  ownapi.Stats
+	stats  api.Stats
 }
 
 // plan returns the deploy's plan before planServices, and what it prints.
@@ -36,8 +36,8 @@ func (c deployCase) plan(t *testing.T) (*stackPlan, *strings.Builder) {
 		}
 		_ = json.NewEncoder(w).Encode(tasks)
 	})
-	routes.HandleFunc("GET "+ownapi.PathIndex, func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set(ownapi.LevelHeader, strconv.Itoa(state.Level))
+	routes.HandleFunc("GET "+api.PathIndex, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(api.LevelHeader, strconv.Itoa(state.Level))
 	})
 	manager := httptest.NewServer(routes)
 	t.Cleanup(manager.Close)
@@ -67,28 +67,30 @@ func TestEveryDeployProtectsData(t *testing.T) {
 	const volume = "a: {image: 'a:1', volumes: ['data:/data'], deploy: {replicas: 2}}"
 	const plain = "a: {image: 'a:1'}"
 	const job = "a: {image: 'a:1', volumes: ['data:/data'], deploy: {mode: replicated-job}}"
-	on := func(nodes ...string) ownapi.Stats {
-		return ownapi.Stats{Volumes: []state.ServiceVolume{{Name: "s_data", Nodes: nodes}}}
+	on := func(nodes ...string) api.Stats {
+		return api.Stats{Volumes: []state.ServiceVolume{{Name: "s_data", Nodes: nodes}}}
 	}
-	dropped := ownapi.Stats{Paths: []state.NodePath{
+	dropped := api.Stats{Paths: []state.NodePath{
 		{DataPath: state.DataPath{Kind: state.PathDropped, Path: "/html", Service: "s_a"}},
 	}}
 	changedJob := strings.Replace(job, "a:1", "a:2", 1)
 	for name, c := range map[string]struct {
 		deployCase
-		of *defaults.Default
+		of *stackdefaults.Default
 		// held is a part of the reason, or "" if the service gets the default.
 		held string
 	}{
-		"data on one node":  {deployCase{volume, volume, []string{"n1"}, on("n1")}, defaults.SharedVolumes, ""},
-		"data on two nodes": {deployCase{volume, volume, nil, on("n1", "n2")}, defaults.SharedVolumes, "several nodes"},
+		"data on one node": {deployCase{volume, volume, []string{"n1"}, on("n1")}, stackdefaults.SharedVolumes, ""},
+		"data on two nodes": {deployCase{volume, volume, nil, on("n1", "n2")}, stackdefaults.SharedVolumes,
+			"several nodes"},
 		"a writer elsewhere": {
-			deployCase{volume, volume, []string{"n1", "n2"}, on("n1")}, defaults.SharedVolumes, "several nodes",
+			deployCase{volume, volume, []string{"n1", "n2"}, on("n1")}, stackdefaults.SharedVolumes, "several nodes",
 		},
-		"no unnamed files":  {deployCase{files: plain, running: plain}, defaults.ImageVolumes, ""},
-		"files in one task": {deployCase{plain, plain, nil, dropped}, defaults.ImageVolumes, "meshswarm cp s_a:/html"},
-		"an unchanged job":  {deployCase{files: job, running: job}, defaults.SharedVolumes, "would run again"},
-		"a changed job":     {deployCase{files: changedJob, running: job}, defaults.SharedVolumes, ""},
+		"no unnamed files": {deployCase{files: plain, running: plain}, stackdefaults.ImageVolumes, ""},
+		"files in one task": {deployCase{plain, plain, nil, dropped}, stackdefaults.ImageVolumes,
+			"meshswarm cp s_a:/html"},
+		"an unchanged job": {deployCase{files: job, running: job}, stackdefaults.SharedVolumes, "would run again"},
+		"a changed job":    {deployCase{files: changedJob, running: job}, stackdefaults.SharedVolumes, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			plan, said := c.plan(t)
@@ -110,7 +112,7 @@ func TestAdoptingEndsExceptions(t *testing.T) {
 	plan.o.adopt = true
 	planAndExplain(t, plan)
 
-	if record := plan.record(); record.Defaults != defaults.Today || len(record.Exceptions) > 0 {
+	if record := plan.record(); record.Defaults != stackdefaults.Today || len(record.Exceptions) > 0 {
 		t.Errorf("the record is %+v", record)
 	}
 }
@@ -127,7 +129,7 @@ func TestOlderStackNamesWhatItLacks(t *testing.T) {
 		"a dry run": {files: plain, running: plain, dryRun: true, want: []string{"peers for s_a: "}},
 		"a first site": {files: site, running: plain, dryRun: true,
 			want: []string{"add meshswarm.update.order=auto under deploy.labels"}},
-		"today's defaults": {files: site, running: plain, record: &state.StackRecord{Defaults: defaults.Today}},
+		"today's defaults": {files: site, running: plain, record: &state.StackRecord{Defaults: stackdefaults.Today}},
 		"a new stack":      {files: site},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/state"
@@ -26,7 +26,7 @@ func checkRights(ctx context.Context, node *client.Client, o *Options) error {
 		return nil
 	}
 	files := o.files
-	var check ownapi.StackCheck
+	var check api.StackCheck
 	for _, s := range files.Services {
 		if o.chosen == nil || o.chosen[s.Key] {
 			check.Services = append(check.Services, s.Spec)
@@ -48,7 +48,7 @@ func checkRights(ctx context.Context, node *client.Client, o *Options) error {
 			check.Configs = append(check.Configs, secret.ConfigSpec(swarm.SecretSpec{Annotations: c.Spec.Annotations}))
 		}
 	}
-	denials, err := ownapi.New(node).CheckStack(ctx, files.Name, check)
+	denials, err := api.New(node).CheckStack(ctx, files.Name, check)
 	if err != nil || len(denials) == 0 {
 		return err
 	}
@@ -60,7 +60,7 @@ func checkRights(ctx context.Context, node *client.Client, o *Options) error {
 }
 
 // describeDenial returns a denial in the words of the files.
-func describeDenial(files *compose.Project, d ownapi.Denial) error {
+func describeDenial(files *compose.Project, d api.Denial) error {
 	key := cmp.Or(keyInFiles(files.Stack, d.Kind, d.Name), d.Name)
 	path := []string{string(d.Kind) + "s", key}
 	what := fmt.Sprintf("%s %s", d.Kind, key)
@@ -126,7 +126,7 @@ func (plan *stackPlan) checkAdoptions(ctx context.Context) error {
 	if len(owners) == 0 {
 		return nil
 	}
-	users, err := ownapi.New(plan.node).Users(ctx)
+	users, err := api.New(plan.node).Users(ctx)
 	if err != nil {
 		return ctx.Err() // a deployer sees only its own stacks
 	}

@@ -21,15 +21,15 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // TestAsDocker: the unmodified docker command and meshswarm deploy create the same services from all files of the
@@ -70,7 +70,7 @@ func TestAsDocker(t *testing.T) {
 			}
 			for _, s := range ours.services { // docker gives a service no defaults, aliases or devices
 				labels, _ := s.(map[string]any)["Labels"].(map[string]any)
-				for _, d := range defaults.OfServices {
+				for _, d := range stackdefaults.OfServices {
 					key, _, _ := strings.Cut(d.Label(), "=")
 					delete(labels, key)
 				}
@@ -228,14 +228,14 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		made.Spec.Mode = swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(0))}}
 		s.created = append(s.created, made) // without replicas, it keeps no other service waiting
 		created("id-" + body.Name)
-	case "GET" + ownapi.PathIndex:
-		w.Header().Set(ownapi.LevelHeader, strconv.Itoa(state.Level))
+	case "GET" + api.PathIndex:
+		w.Header().Set(api.LevelHeader, strconv.Itoa(state.Level))
 	case "GET/meshswarm/stacks/shop/history":
 		answer([]state.Deploy{})
 	case "GET/meshswarm/volumes":
-		var list ownapi.VolumeList
+		var list api.VolumeList
 		for _, name := range []string{"theirs", "their-data", "films"} {
-			var v ownapi.SwarmVolume
+			var v api.SwarmVolume
 			v.Name = name
 			list.Volumes = append(list.Volumes, v)
 		}
@@ -243,12 +243,12 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "GET/meshswarm/stats", "POST/meshswarm/dry-run", "POST/meshswarm/stacks/shop/rotated":
 		answer(struct{}{})
 	case "POST/meshswarm/stacks/shop/submit":
-		var request ownapi.DeployRequest
+		var request api.DeployRequest
 		json.Unmarshal(text, &request)
 		for _, one := range request.Services {
 			s.services[one.Spec.Name] = plainJSON([]byte(jsonOf(one.Spec)))
 		}
-		answer(ownapi.DeployProgress{Number: 1, Phase: state.PhaseEnded, Applied: true, Outcome: state.DeploySucceeded})
+		answer(api.DeployProgress{Number: 1, Phase: state.PhaseEnded, Applied: true, Outcome: state.DeploySucceeded})
 	case "GET/tasks":
 		answer([]swarm.Task{})
 	case "GET/nodes":
@@ -278,7 +278,7 @@ func prune(v any) any {
 	case map[string]any:
 		for k, one := range v {
 			v[k] = prune(one)
-			isOurs := strings.HasPrefix(k, compose.LabelPublish) || k == checkout.LabelBoundFiles ||
+			isOurs := strings.HasPrefix(k, compose.LabelPublish) || k == projectfiles.LabelBoundFiles ||
 				k == state.LabelProjectBinds || k == "CreateMountpoint"
 			if empty(v[k]) || isOurs {
 				delete(v, k)

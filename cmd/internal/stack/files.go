@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // projectFiles is what a command knows about the files that a project's services mount.
@@ -46,8 +46,8 @@ func (o *Options) adaptPaths(
 	usesMachine := len(o.files.Binds) > 0 || project.HasDevices(o.files)
 	found.ForDeployer = usesMachine && image.DeployerScope(ctx, node) != nil
 	found.RemovesLeftovers = o.removeLeftovers
-	found.TodaysDefaults = o.hasDefault(defaults.ProjectPaths)
-	found.GetsDevices = o.hasDefault(defaults.Devices)
+	found.TodaysDefaults = o.hasDefault(stackdefaults.ProjectPaths)
+	found.GetsDevices = o.hasDefault(stackdefaults.Devices)
 	found.OpenTask = func(name string) (project.TaskFiles, error) { return service.OpenFiles(ctx, p, node, name) }
 	o.paths, obstacles = project.Adapt(o.files, found)
 	return obstacles, nil

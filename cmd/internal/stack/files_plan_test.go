@@ -7,19 +7,19 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func TestFileLines(t *testing.T) {
 	changes := []project.FileChanges{
-		{Changes: checkout.Changes{
+		{Changes: projectfiles.Changes{
 			Added:     []string{"./a", "./b", "./c", "./d", "./e", "./f", "./g"},
 			Replaced:  []string{"./index.html"},
 			Held:      []string{"./uploads/mine"},
 			Conflicts: []string{"./settings"},
 			Leftovers: []string{"./old"},
 		}},
-		{Changes: checkout.Changes{Removed: []string{"./conf/old\nrule"}}},
+		{Changes: projectfiles.Changes{Removed: []string{"./conf/old\nrule"}}},
 		{Path: "./certs", Unknown: true},
 	}
 	want := []string{

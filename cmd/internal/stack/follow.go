@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
@@ -30,7 +30,7 @@ const longSilence = 5 * time.Second
 var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 50 * time.Millisecond}
 
 // progressFunc returns the state of a deploy, with its messages from an index on.
-type progressFunc func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error)
+type progressFunc func(ctx context.Context, from int, services bool) (api.DeployProgress, error)
 
 // firstPollLimit is how long a poll may take before it is first repeated.
 const firstPollLimit = 10 * time.Second
@@ -40,7 +40,7 @@ const firstPollLimit = 10 * time.Second
 // manager that is only slow gets the time that it needs. progress must only read.
 func askingAgain(progress progressFunc, late func(asked time.Time)) progressFunc {
 	limit := firstPollLimit
-	return func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error) {
+	return func(ctx context.Context, from int, services bool) (api.DeployProgress, error) {
 		for asked := time.Now(); ; limit *= 2 {
 			poll, cancel := context.WithTimeout(ctx, limit)
 			p, err := progress(poll, from, services)
@@ -63,7 +63,7 @@ type follower struct {
 	silenceNoted bool
 	// display has a line for each service. It is nil until the deploy waits for them all.
 	display output.Display
-	last    ownapi.DeployProgress
+	last    api.DeployProgress
 	// isBrief is set on a terminal, where the output leaves out what stays as it is. shown has the services that have a
 	// line there.
 	isBrief bool
@@ -74,7 +74,7 @@ type follower struct {
 
 // follow prints the progress of a deploy from its first state on, for as long as the options say, and returns its
 // failure. The end of ctx only ends the watching.
-func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, progress progressFunc) error {
+func (plan *stackPlan) follow(ctx context.Context, first api.DeployProgress, progress progressFunc) error {
 	watch, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	if limit := plan.o.waitTimeout; limit > 0 {
@@ -145,7 +145,7 @@ func (f *follower) hasSeenEnough() bool {
 	return p.Phase == state.PhaseEnded || (f.o.Detach && isUnderWay)
 }
 
-func (f *follower) show(p ownapi.DeployProgress) {
+func (f *follower) show(p api.DeployProgress) {
 	f.last = p
 	f.told += len(p.Messages)
 	if len(p.Services) > 0 && !f.o.Detach {
@@ -169,7 +169,7 @@ func (f *follower) show(p ownapi.DeployProgress) {
 
 // isShown reports whether a service gets a line of progress. On a terminal, one that stays as it is gets a line only
 // from the time when the deploy waits for it.
-func (f *follower) isShown(s ownapi.ServiceProgress) bool {
+func (f *follower) isShown(s api.ServiceProgress) bool {
 	if !f.isBrief {
 		return f.log.isDue(s, time.Now())
 	}
@@ -268,7 +268,7 @@ func (f *follower) leave(cause error) error {
 }
 
 // awaited says what a deploy is waiting for.
-func awaited(p ownapi.DeployProgress) string {
+func awaited(p api.DeployProgress) string {
 	var names []string
 	for _, s := range p.Services {
 		if !s.Ready {

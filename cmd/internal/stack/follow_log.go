@@ -3,7 +3,7 @@ package stack
 import (
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // longWait is how long a service has to wait for the same thing before a log says what that is.
@@ -20,7 +20,7 @@ type logLine struct {
 }
 
 // isDue reports whether to print a service's state now, and notes that it is printed.
-func (l progressLog) isDue(s ownapi.ServiceProgress, now time.Time) bool {
+func (l progressLog) isDue(s api.ServiceProgress, now time.Time) bool {
 	line := l[s.Name]
 	if line == nil || line.text != s.Text {
 		line = &logLine{text: s.Text, since: now}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
@@ -14,12 +14,12 @@ import (
 )
 
 // followFor follows a deploy without a terminal. stateAfter returns its state at a time since the start.
-func followFor(t *testing.T, o Options, stateAfter func(time.Duration) ownapi.DeployProgress) (string, error) {
+func followFor(t *testing.T, o Options, stateAfter func(time.Duration) api.DeployProgress) (string, error) {
 	var out strings.Builder
 	plan := newPlan(&command.Program{Out: &out, Err: &out}, nil, &compose.Stack{Name: "shop"}, &o)
 	plan.have = &stackState{}
 	began := time.Now()
-	err := plan.follow(t.Context(), stateAfter(0), func(context.Context, int, bool) (ownapi.DeployProgress, error) {
+	err := plan.follow(t.Context(), stateAfter(0), func(context.Context, int, bool) (api.DeployProgress, error) {
 		return stateAfter(time.Since(began)), nil
 	})
 	return out.String(), err
@@ -27,13 +27,13 @@ func followFor(t *testing.T, o Options, stateAfter func(time.Duration) ownapi.De
 
 func TestLogHasOutcomesAndLongWaits(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
-		out, err := followFor(t, Options{}, func(after time.Duration) ownapi.DeployProgress {
-			web := ownapi.ServiceProgress{Name: "web", Text: "converged", Ready: true}
+		out, err := followFor(t, Options{}, func(after time.Duration) api.DeployProgress {
+			web := api.ServiceProgress{Name: "web", Text: "converged", Ready: true}
 			if after < 3*time.Second {
-				web = ownapi.ServiceProgress{Name: "web", Text: after.Truncate(time.Second).String()}
+				web = api.ServiceProgress{Name: "web", Text: after.Truncate(time.Second).String()}
 			}
-			worker := ownapi.ServiceProgress{Name: "worker", Text: "waits for the old task"}
-			p := ownapi.DeployProgress{Applied: true, Services: []ownapi.ServiceProgress{web, worker}}
+			worker := api.ServiceProgress{Name: "worker", Text: "waits for the old task"}
+			p := api.DeployProgress{Applied: true, Services: []api.ServiceProgress{web, worker}}
 			if after > time.Minute {
 				p.Phase, p.Outcome, p.Error = state.PhaseEnded, state.DeployFailed, "worker crashes"
 				p.Failure = &state.DeployFailure{}
@@ -55,8 +55,8 @@ func TestTasksTimeout(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		const hooksTake, limit = 2 * time.Minute, time.Minute
 		began := time.Now()
-		_, err := followFor(t, Options{tasksTimeout: limit}, func(after time.Duration) ownapi.DeployProgress {
-			return ownapi.DeployProgress{Applied: after >= hooksTake, Services: []ownapi.ServiceProgress{{Name: "job"}}}
+		_, err := followFor(t, Options{tasksTimeout: limit}, func(after time.Duration) api.DeployProgress {
+			return api.DeployProgress{Applied: after >= hooksTake, Services: []api.ServiceProgress{{Name: "job"}}}
 		})
 
 		if err == nil || !strings.Contains(err.Error(), "not all tasks run after 1m0s: job") {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
@@ -27,8 +27,8 @@ func TestAskingAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Test(t, func(t *testing.T) {
 				late := 0
-				poll := askingAgain(func(ctx context.Context, _ int, _ bool) (ownapi.DeployProgress, error) {
-					return ownapi.DeployProgress{}, ctxtime.Sleep(ctx, c.answersAfter[min(late, len(c.answersAfter)-1)])
+				poll := askingAgain(func(ctx context.Context, _ int, _ bool) (api.DeployProgress, error) {
+					return api.DeployProgress{}, ctxtime.Sleep(ctx, c.answersAfter[min(late, len(c.answersAfter)-1)])
 				}, func(time.Time) { late++ })
 				ctx, cancel := context.WithTimeout(t.Context(), userWaits)
 				defer cancel()

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
@@ -64,7 +64,7 @@ func (plan *stackPlan) warnOfLostGuards(ctx context.Context) error {
 		return nil
 	}
 
-	level, err := ownapi.New(plan.node).Level(ctx)
+	level, err := api.New(plan.node).Level(ctx)
 	if err != nil || feature.InheritedGuards.At(level) {
 		return err
 	}
@@ -97,7 +97,7 @@ func (plan *stackPlan) noteClosedPaths(ctx context.Context) error {
 		return nil
 	}
 
-	level, err := ownapi.New(plan.node).Level(ctx)
+	level, err := api.New(plan.node).Level(ctx)
 	if err != nil || !feature.InheritedGuards.At(level) {
 		return err
 	}
@@ -113,7 +113,7 @@ func (plan *stackPlan) addsGuards() bool {
 	return siteguard.Losses(after, before, siteguard.Rollback) != nil
 }
 
-// listedSites returns ownapi.DryRunRequest.Sites. It is nil if the stack has no sites, and gets none.
+// listedSites returns api.DryRunRequest.Sites. It is nil if the stack has no sites, and gets none.
 func (plan *stackPlan) listedSites() map[string]string {
 	if before, after := plan.sites(); len(before)+len(after) == 0 {
 		return nil
@@ -127,7 +127,7 @@ func (plan *stackPlan) listedSites() map[string]string {
 }
 
 // guardErrors returns the refusals of sites, each with its place in the files.
-func (plan *stackPlan) guardErrors(refused []ownapi.Refusal) (errs []error) {
+func (plan *stackPlan) guardErrors(refused []api.Refusal) (errs []error) {
 	for _, r := range refused {
 		place := ""
 		if s := plan.service(r.Service); s != nil {
@@ -140,7 +140,7 @@ func (plan *stackPlan) guardErrors(refused []ownapi.Refusal) (errs []error) {
 
 // guardMessage returns the message of a refusal. If its service is in the files but not in this deploy, the remedy is
 // to deploy it too, and the files may have the right site already.
-func (plan *stackPlan) guardMessage(r ownapi.Refusal) string {
+func (plan *stackPlan) guardMessage(r api.Refusal) string {
 	i := slices.IndexFunc(plan.o.leftOut, func(s compose.Service) bool { return s.Spec.Name == r.Service })
 	if i < 0 {
 		return r.Message
@@ -166,17 +166,17 @@ func checkRemoval(ctx context.Context, node *client.Client, name string) error {
 		return err
 	}
 
-	request := ownapi.DryRunRequest{Stack: name, Sites: map[string]string{}}
+	request := api.DryRunRequest{Stack: name, Sites: map[string]string{}}
 	hasGuards := false
 	for _, s := range services {
-		request.Changes = append(request.Changes, ownapi.Change{Do: deploy.Remove, Kind: deploy.KindService, ID: s.ID})
+		request.Changes = append(request.Changes, api.Change{Do: deploy.Remove, Kind: deploy.KindService, ID: s.ID})
 		hasGuards = hasGuards || slices.ContainsFunc(state.SitesOf(s.Spec.Labels), siteguard.IsGuarded)
 	}
 	if !hasGuards {
 		return nil
 	}
 
-	answer, err := ownapi.New(node).DryRun(ctx, request)
+	answer, err := api.New(node).DryRun(ctx, request)
 	if err != nil || len(answer.RefusedSites) == 0 {
 		return err
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,7 +21,7 @@ type stackHistory struct {
 
 // readHistory reads the stack's deploys.
 func (plan *stackPlan) readHistory(ctx context.Context) (err error) {
-	plan.history, err = ownapi.New(plan.node).Deploys(ctx, plan.stack.Name)
+	plan.history, err = api.New(plan.node).Deploys(ctx, plan.stack.Name)
 	return err
 }
 

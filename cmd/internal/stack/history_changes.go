@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // changesOf compares a deploy with the one that was current before it. It returns a text for each service that differs,
@@ -44,7 +44,7 @@ func (s *stackState) changesOf(earlier []state.Deploy, d state.Deploy) (changes,
 		if what != "" {
 			changes = append(changes, shortName(d.Stack, name)+" ("+what+")")
 		}
-		if database.IsServer(image) {
+		if dbimage.IsServer(image) {
 			rank++
 		}
 		if other, has := ranks[image]; !has || rank < other {

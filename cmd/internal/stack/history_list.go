@@ -16,7 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -72,7 +72,7 @@ func historyCommand(p *command.Program) *cli.Command {
 
 // readDeploys returns the history of a stack, which is not empty, and the stack's state.
 func readDeploys(ctx context.Context, node *client.Client, name string) ([]state.Deploy, *stackState, error) {
-	history, err := ownapi.New(node).Deploys(ctx, name)
+	history, err := api.New(node).Deploys(ctx, name)
 	if err != nil {
 		return nil, nil, err
 	}

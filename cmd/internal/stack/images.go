@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // chooseImage gives a service the image that was built for it, or pins its tag to the image that it means now. If
@@ -50,7 +50,7 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	if user.Unchanged {
 		service.TakeImage(task, user.Has)
 	} else if built && plan.o.deployer { // the managers would refuse the name in the files
-		task.ContainerSpec.Image, err = stackimage.In(plan.stack.Name, image)
+		task.ContainerSpec.Image, err = imagename.In(plan.stack.Name, image)
 	}
 	return err
 }
@@ -62,7 +62,7 @@ func (plan *stackPlan) keepSameBuild(ctx context.Context, task *swarm.TaskSpec, 
 		return nil
 	}
 	runs := user.Has.ContainerSpec.Image
-	byOtherKindOfUser := stackimage.IsReserved(runs) != stackimage.IsReserved(task.ContainerSpec.Image)
+	byOtherKindOfUser := imagename.IsReserved(runs) != imagename.IsReserved(task.ContainerSpec.Image)
 	if byOtherKindOfUser && plan.isSameImage(ctx, task.ContainerSpec.Image, runs) {
 		task.Placement.Platforms = nil
 		service.TakeImage(task, user.Has)

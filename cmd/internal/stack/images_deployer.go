@@ -17,10 +17,10 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
-// A deployer is a user who is limited to certain stacks. A deployer's images have reserved names (package stackimage),
+// A deployer is a user who is limited to certain stacks. A deployer's images have reserved names (package imagename),
 // while the Compose files use the usual names. This file translates between them, and keeps the deploys of admins and
 // deployers from undoing each other.
 
@@ -28,7 +28,7 @@ import (
 func findInStack(
 	ctx context.Context, node *client.Client, stack, name string,
 ) (own string, _ registry.DistributionInspect, found bool) {
-	own, err := stackimage.In(stack, name)
+	own, err := imagename.In(stack, name)
 	if err != nil {
 		return "", registry.DistributionInspect{}, false
 	}
@@ -57,7 +57,7 @@ func (plan *stackPlan) chooseWithoutRegistry(
 	if user.Unchanged {
 		runs = user.Has.ContainerSpec.Image
 	}
-	runsOwn := stackimage.StackOf(runs) == plan.stack.Name
+	runsOwn := imagename.StackOf(runs) == plan.stack.Name
 	var own string
 	var built registry.DistributionInspect
 	var isBuilt bool
@@ -75,7 +75,7 @@ func (plan *stackPlan) chooseWithoutRegistry(
 		return true, nil
 	}
 	id := built.Descriptor.Digest.String()
-	unique, _ := stackimage.Unique(own, id) // own is a valid tag
+	unique, _ := imagename.Unique(own, id) // own is a valid tag
 	runsIt := runs == unique || runs == own+"@"+id
 	runsNewer := runs != "" && !runsOwn && !plan.isNewer(ctx, built, runs)
 	keepsImage := runsIt || runsNewer

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state"
-	stackimage "github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // pinHooks gives a service's pre_start hooks exact images. By a tag alone, a node could find an old image, or another
@@ -61,7 +61,7 @@ func (plan *stackPlan) hookImage(
 	ctx context.Context, s *compose.Service, name string, had []string, mayStay bool,
 ) (string, error) {
 	chosen, deployed := plan.imageOfOthers(name)
-	isNew := stackimage.IsReserved(chosen) || (chosen != deployed && !plan.o.deployer)
+	isNew := imagename.IsReserved(chosen) || (chosen != deployed && !plan.o.deployer)
 	switch {
 	case chosen != "" && (isNew || !mayStay):
 		return chosen, nil
@@ -88,7 +88,7 @@ func (plan *stackPlan) hookImage(
 		return present, nil
 	}
 	if source == fromBuild && plan.o.deployer { // a dry run, in which the managers would refuse the name in the files
-		return stackimage.In(plan.stack.Name, name)
+		return imagename.In(plan.stack.Name, name)
 	}
 	return name, nil
 }
@@ -133,8 +133,8 @@ func (plan *stackPlan) resolveHook(ctx context.Context, name, present string, so
 // isExactFormOf reports whether name is a tag with a digest, or one of its builds.
 func isExactFormOf(name, tag string) bool {
 	before, _, pinned := strings.Cut(name, "@")
-	if stack := stackimage.StackOf(name); stack != "" {
-		tag, _ = stackimage.In(stack, tag) // no name equals the empty result of an error
+	if stack := imagename.StackOf(name); stack != "" {
+		tag, _ = imagename.In(stack, tag) // no name equals the empty result of an error
 	}
 	return (pinned && fullName(before) == fullName(tag)) || isBuildOf(name, tag)
 }

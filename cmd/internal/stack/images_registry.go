@@ -7,7 +7,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
@@ -33,7 +33,7 @@ func (o *Options) askRegistry(
 	}
 
 	if o.deployer && isStacksBuild(ctx, node, stack, name) {
-		o.tags[name] = &service.Tag{Name: name, Err: errdefs.ErrNotFound.WithMessage(ownapi.BuiltInSwarm)}
+		o.tags[name] = &service.Tag{Name: name, Err: errdefs.ErrNotFound.WithMessage(api.BuiltInSwarm)}
 		return o.tags[name], nil
 	}
 
@@ -69,7 +69,7 @@ func (plan *stackPlan) renewLogins(ctx context.Context) error {
 			auth, err = plan.o.loginFor(name)
 		}
 		if auth != "" {
-			err = ownapi.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
+			err = api.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
 		}
 		if err != nil {
 			return fmt.Errorf("renew the login of service %s: %w", step.name, err)

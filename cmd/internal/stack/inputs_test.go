@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -45,7 +45,7 @@ func TestRotatedContentStays(t *testing.T) {
 				c.level = state.Level
 			}
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				w.Header().Set(ownapi.LevelHeader, strconv.Itoa(c.level))
+				w.Header().Set(api.LevelHeader, strconv.Itoa(c.level))
 				fmt.Fprintf(w, `{"Same": %t}`, c.isRemembered)
 			}))
 			defer server.Close()

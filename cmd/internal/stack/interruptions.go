@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // This file says beforehand how a deploy replaces tasks, and which services it interrupts.
@@ -96,7 +96,7 @@ func (plan *stackPlan) whyInterrupted(ctx context.Context, spec, old *swarm.Serv
 	case update.Order == swarm.UpdateOrderStopFirst:
 		return "the update order is stop-first"
 	case hasSites(spec):
-		return "the label " + defaults.Order.Label() + " is missing"
+		return "the label " + stackdefaults.Order.Label() + " is missing"
 	}
 	return cmp.Or(whyNotBeside(spec), "a service without a site stops first")
 }

@@ -11,9 +11,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // TestLimitsFollowTheService gives a service every field and label, and compares its tasks with whatever else runs on
@@ -54,7 +54,7 @@ func TestLimitsFollowTheService(t *testing.T) {
 			command + serving + replication,
 		},
 		"a rehearsal": {
-			func(s *state.Service) (swarm.TaskSpec, *state.Service) { return rehearsal.TaskSpec(s), s },
+			func(s *state.Service) (swarm.TaskSpec, *state.Service) { return verify.TaskSpec(s), s },
 			hooks + "Spec.Labels.meshswarm.devices Networks",
 		},
 	} {
@@ -88,7 +88,7 @@ func serviceWithEverything(t *testing.T) *state.Service {
 	for _, row := range documentedLabel.FindAllSubmatch(manual, -1) {
 		s.Spec.Labels[string(row[1])] = "x"
 	}
-	if s.Spec.Labels[egresslist.Label] == "" {
+	if s.Spec.Labels[egress.Label] == "" {
 		t.Fatal("the manual's tables have no labels")
 	}
 

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // A deploy closes the machines of the services from 0.6. If one of them uses a port there, that needs --adopt-defaults.
 
-// mayLosePorts returns ownapi.DryRunRequest.Listed.
+// mayLosePorts returns api.DryRunRequest.Listed.
 func (plan *stackPlan) mayLosePorts() (names []string) {
 	if !plan.o.hasOpenMachines || plan.restores != nil {
 		return nil
@@ -41,7 +41,7 @@ func (plan *stackPlan) portErrors() (errs []error) {
 func (plan *stackPlan) describeLostPorts() (lines []string) {
 	for _, l := range plan.lostPorts {
 		lines = append(lines, fmt.Sprintf("closed machine for %s: it loses %s, which it uses", l.Service,
-			ownapi.MachinePortsText(l.Ports)))
+			api.MachinePortsText(l.Ports)))
 	}
 	return lines
 }

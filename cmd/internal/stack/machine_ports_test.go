@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
@@ -18,8 +18,8 @@ import (
 func TestLostPortsNeedAdoptDefaults(t *testing.T) {
 	web := compose.Service{At: "compose.yaml:3"}
 	web.Spec.Name = "shop_web"
-	node := nodeAnsweringDryRun(t, ownapi.DryRunResponse{LostPorts: []ownapi.LostPorts{
-		{Service: "shop_web", Ports: []ownapi.MachinePort{{Protocol: "tcp", Port: 5432}}, Remedy: "add the line"},
+	node := nodeAnsweringDryRun(t, api.DryRunResponse{LostPorts: []api.LostPorts{
+		{Service: "shop_web", Ports: []api.MachinePort{{Protocol: "tcp", Port: 5432}}, Remedy: "add the line"},
 	}})
 
 	for name, c := range map[string]struct {
@@ -47,7 +47,7 @@ func TestLostPortsNeedAdoptDefaults(t *testing.T) {
 	}
 }
 
-func nodeAnsweringDryRun(t *testing.T, answer ownapi.DryRunResponse) *client.Client {
+func nodeAnsweringDryRun(t *testing.T, answer api.DryRunResponse) *client.Client {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if err := json.NewEncoder(w).Encode(answer); err != nil {

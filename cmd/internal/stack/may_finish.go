@@ -3,7 +3,7 @@ package stack
 import (
 	"context"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
@@ -17,7 +17,7 @@ func (plan *stackPlan) labelMayFinish(ctx context.Context, s *compose.Service) e
 		return nil
 	}
 
-	level, err := ownapi.New(plan.node).Level(ctx)
+	level, err := api.New(plan.node).Level(ctx)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"slices"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
@@ -74,5 +74,5 @@ func (o *Options) noted() []string {
 	}
 	slices.Sort(hashes)
 	hashes = slices.Compact(hashes)
-	return hashes[:min(len(hashes), ownapi.MaxNoted)]
+	return hashes[:min(len(hashes), api.MaxNoted)]
 }

@@ -8,12 +8,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 func TestNoteAppearsWhenItsCauseIsNew(t *testing.T) {
@@ -56,7 +56,7 @@ func TestInterruptionsAreAnnounced(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys  string
 		paths []state.NodePath
-		// stopFirst is ownapi.Stats.StopFirst.
+		// stopFirst is api.Stats.StopFirst.
 		stopFirst []string
 		isDown    bool
 		want      string
@@ -75,13 +75,13 @@ func TestInterruptionsAreAnnounced(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			version := func(n int) string { return fmt.Sprintf("a: {image: 'a:%d', %s}", n, c.keys) }
 			deploy := deployCase{files: version(2), running: version(1)}
-			deploy.stats = ownapi.Stats{Paths: c.paths, StopFirst: c.stopFirst}
+			deploy.stats = api.Stats{Paths: c.paths, StopFirst: c.stopFirst}
 			if !c.isDown {
 				deploy.runsOn = []string{"n1"}
 			}
 			plan, said := deploy.plan(t)
 			have := plan.have.services["s_a"]
-			defaults.New().Apply(&have.Spec, defaults.OfServices)
+			stackdefaults.New().Apply(&have.Spec, stackdefaults.OfServices)
 			planAndExplain(t, plan)
 			said.Reset()
 			plan.printInterruptions(t.Context())
@@ -113,7 +113,7 @@ func TestRenameHints(t *testing.T) {
 			holder.Spec.Labels = map[string]string{compose.LabelStack: c.stack}
 			plan.have.all = []swarm.Service{holder}
 			taken := reason.Public("taken").With(reason.Reason{Code: reason.TakenByService, ID: holder.Spec.Name})
-			hints := plan.renameHints([]ownapi.Refusal{ownapi.NewRefusal(0, taken.Err())})
+			hints := plan.renameHints([]api.Refusal{api.NewRefusal(0, taken.Err())})
 			if got := fmt.Sprint(errors.Join(hints...)); !strings.Contains(got, c.want) {
 				t.Errorf("%q, want %q", got, c.want)
 			}
@@ -134,10 +134,10 @@ func TestRenamedServiceKeepsItsFiles(t *testing.T) {
 		"with the volume":   {"b: {image: 'db:2', volumes: ['data:/db']}", "/db", false},
 	} {
 		kept := state.DataPath{Kind: state.PathKept, Path: c.path, Service: "s_a", Slot: 1, Volume: "s_data"}
-		stats := ownapi.Stats{Paths: []state.NodePath{{DataPath: kept}}}
+		stats := api.Stats{Paths: []state.NodePath{{DataPath: kept}}}
 		plan, _ := deployCase{files: c.files, running: "a: {image: 'db:1'}", stats: stats}.plan(t)
 		have := plan.have.services["s_a"]
-		defaults.New().Apply(&have.Spec, defaults.OfServices)
+		stackdefaults.New().Apply(&have.Spec, stackdefaults.OfServices)
 
 		err := plan.checkRenamed(t.Context(), &plan.stack.Services[0])
 		if (err != nil) != c.isRefused || (err != nil && !strings.Contains(err.Error(), "`name: s_data`")) {

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -41,7 +41,7 @@ type planStep struct {
 	// unused is the ID of the secret or config that the step removes.
 	unused string
 	// change is the step as a request, so that the managers can validate it in advance; nil if that is not needed.
-	change func() (ownapi.Change, error)
+	change func() (api.Change, error)
 }
 
 func (s planStep) changes() bool { return s.do != "" && s.do != doKeep }
@@ -77,9 +77,9 @@ type stackPlan struct {
 	// renewed has the logins that replace expired ones, by the name of their service.
 	renewed map[string]string
 	// lostPorts is from the managers' check.
-	lostPorts []ownapi.LostPorts
+	lostPorts []api.LostPorts
 	// knownStats is the result of stats, once that was called.
-	knownStats *ownapi.Stats
+	knownStats *api.Stats
 }
 
 func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *Options) *stackPlan {
@@ -126,10 +126,10 @@ func (plan *stackPlan) choosePruned() {
 const statsWait = 5 * time.Second
 
 // stats asks the managers once where tasks have data.
-func (plan *stackPlan) stats(ctx context.Context) (ownapi.Stats, error) {
+func (plan *stackPlan) stats(ctx context.Context) (api.Stats, error) {
 	for began := time.Now(); plan.knownStats == nil; {
-		stats, err := ownapi.New(plan.node).Stats(ctx)
-		mayBeStarting := ownapi.StatusOf(err) == http.StatusServiceUnavailable && time.Since(began) < statsWait
+		stats, err := api.New(plan.node).Stats(ctx)
+		mayBeStarting := api.StatusOf(err) == http.StatusServiceUnavailable && time.Since(began) < statsWait
 		if mayBeStarting && ctxtime.Sleep(ctx, converge.Poll) == nil {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
@@ -88,14 +88,14 @@ func checkGuessedName(ctx context.Context, p *command.Program, node *client.Clie
 	if err == nil {
 		err = plan.readHistory(ctx)
 	}
-	var left ownapi.VolumeList
+	var left api.VolumeList
 	if err == nil && len(services) == 0 {
-		left, err = ownapi.New(node).Volumes(ctx, ofStack(stack.Name))
+		left, err = api.New(node).Volumes(ctx, ofStack(stack.Name))
 	}
 	if err != nil {
 		return err
 	}
-	hasProjectFiles := func(v ownapi.SwarmVolume) bool {
+	hasProjectFiles := func(v api.SwarmVolume) bool {
 		return v.Labels[state.LabelProjectPath] != "" && !v.Discarded
 	}
 	if i := slices.IndexFunc(left.Volumes, hasProjectFiles); i >= 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
@@ -82,10 +82,10 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 	// The history goes first, because an unfinished deploy would go on creating services.
 	found := len(volumes.known) > 0
 	var failed []error
-	history, err := ownapi.New(node).Deploys(ctx, name)
+	history, err := api.New(node).Deploys(ctx, name)
 	if len(history) > 0 {
 		found = true
-		err = ownapi.New(node).RemoveDeploys(ctx, name)
+		err = api.New(node).RemoveDeploys(ctx, name)
 	}
 	if err != nil {
 		failed = append(failed, fmt.Errorf("remove the history: %w", err))

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -28,11 +28,11 @@ var errDeclined = errors.New("declined")
 // volumeRemoval is the part of `stack rm` that --volumes adds. The leader decides which volumes go.
 type volumeRemoval struct {
 	p     *command.Program
-	api   ownapi.Client
+	api   api.Client
 	stack string
 	force bool
 	// known has the volumes that the user has been told about, and chosen those that are to be removed next.
-	known, chosen []ownapi.StackVolume
+	known, chosen []api.StackVolume
 }
 
 // planVolumeRemoval lists a stack's volumes, and asks the user. It comes before the stack's removal, because only its
@@ -40,7 +40,7 @@ type volumeRemoval struct {
 func planVolumeRemoval(
 	ctx context.Context, p *command.Program, node *client.Client, stack string, force bool,
 ) (*volumeRemoval, error) {
-	r := &volumeRemoval{p: p, api: ownapi.New(node), stack: stack, force: force}
+	r := &volumeRemoval{p: p, api: api.New(node), stack: stack, force: force}
 	if err := checkLevel(ctx, node); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func planVolumeRemoval(
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(listed, func(v ownapi.StackVolume) bool { return v.Moving }); i >= 0 {
+	if i := slices.IndexFunc(listed, func(v api.StackVolume) bool { return v.Moving }); i >= 0 {
 		return nil, fmt.Errorf("volume %s is being moved or restored, so nothing was removed: try again when "+
 			"`meshswarm status` no longer says so", listed[i].Name)
 	}
@@ -61,7 +61,7 @@ func planVolumeRemoval(
 }
 
 // choose selects the listed volumes that can go and are new to the user, if the user agrees.
-func (r *volumeRemoval) choose(listed []ownapi.StackVolume) error {
+func (r *volumeRemoval) choose(listed []api.StackVolume) error {
 	r.chosen = nil
 	var lines []string
 	for _, v := range listed {
@@ -82,7 +82,7 @@ func (r *volumeRemoval) choose(listed []ownapi.StackVolume) error {
 	return err
 }
 
-func describeVolume(v ownapi.StackVolume) string {
+func describeVolume(v api.StackVolume) string {
 	text := v.Name
 	switch {
 	case v.Node == "":
@@ -132,7 +132,7 @@ func (r *volumeRemoval) finish(ctx context.Context, wait bool) error {
 		if err := r.discard(ctx); err != nil {
 			return err
 		}
-		isDue := func(v ownapi.StackVolume) bool { return v.Discarded && !v.Away && v.Err == "" }
+		isDue := func(v api.StackVolume) bool { return v.Discarded && !v.Away && v.Err == "" }
 		isBusy := len(r.chosen) > 0 || slices.ContainsFunc(listed, isDue)
 		if !isBusy || !wait || time.Now().After(deadline) {
 			r.noteDeferred(listed, wait)
@@ -145,8 +145,8 @@ func (r *volumeRemoval) finish(ctx context.Context, wait bool) error {
 }
 
 // withoutRedeployed returns no volumes if the stack may have been deployed again, because those are the new stack's.
-func (r *volumeRemoval) withoutRedeployed(ctx context.Context, listed []ownapi.StackVolume) []ownapi.StackVolume {
-	isNew := func(v ownapi.StackVolume) bool { return !slices.ContainsFunc(r.known, v.Is) }
+func (r *volumeRemoval) withoutRedeployed(ctx context.Context, listed []api.StackVolume) []api.StackVolume {
+	isNew := func(v api.StackVolume) bool { return !slices.ContainsFunc(r.known, v.Is) }
 	if !slices.ContainsFunc(listed, isNew) {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (r *volumeRemoval) withoutRedeployed(ctx context.Context, listed []ownapi.S
 	return listed
 }
 
-func (r *volumeRemoval) noteDeferred(listed []ownapi.StackVolume, waited bool) {
+func (r *volumeRemoval) noteDeferred(listed []api.StackVolume, waited bool) {
 	for _, v := range listed {
 		switch {
 		case !v.Discarded:

@@ -9,27 +9,27 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // This file has the hints for a service or a project that may have been renamed.
 
 // renameHints returns what to do about the services whose sites or ports the managers have refused to give to others.
-func (plan *stackPlan) renameHints(refused []ownapi.Refusal) (hints []error) {
+func (plan *stackPlan) renameHints(refused []api.Refusal) (hints []error) {
 	if plan.restores != nil || plan.o.chosen != nil {
 		return nil
 	}
 	var stacks []string
 	for _, old := range plan.have.all {
 		name, stack := old.Spec.Name, old.Spec.Labels[compose.LabelStack]
-		isInTheWay := slices.ContainsFunc(refused, func(r ownapi.Refusal) bool {
+		isInTheWay := slices.ContainsFunc(refused, func(r api.Refusal) bool {
 			return r.Reason() == reason.Reason{Code: reason.TakenByService, ID: name}
 		})
 		switch {
@@ -126,7 +126,7 @@ func (plan *stackPlan) checkLeftOver(context.Context) error {
 			text = fmt.Sprintf("%sservice %s would write to the same volume as %s, whose profile is not enabled: "+
 				"remove that with `meshswarm service rm %[3]s`", at(s), s.Spec.Name, name)
 		}
-		if database.IsServer(repositoryOf(&s.Spec)) && mayRun(&s.Spec) && mayRun(&old.Spec) {
+		if dbimage.IsServer(repositoryOf(&s.Spec)) && mayRun(&s.Spec) && mayRun(&old.Spec) {
 			return errors.New(text + "\nnothing was changed")
 		}
 		fmt.Fprintln(plan.p.Err, "warning:", output.OneLine(text))

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // report returns the error for a deploy that has failed or was superseded: why, what was undone, and what stayed.
-func (plan *stackPlan) report(p ownapi.DeployProgress) error {
+func (plan *stackPlan) report(p api.DeployProgress) error {
 	if p.Failure == nil {
 		return fmt.Errorf("deploy %d was %s, and changes nothing more: see `meshswarm stack history %s`", p.Number,
 			p.Error, plan.stack.Name)
@@ -45,7 +45,7 @@ func (plan *stackPlan) isHiddenStep(left string) bool {
 }
 
 // advice says what runs after a failed deploy, and what the user can do.
-func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
+func (plan *stackPlan) advice(p api.DeployProgress) (lines []string) {
 	f, stack := p.Failure, plan.stack.Name
 	again := "deploy again"
 	if plan.o.build {
@@ -88,7 +88,7 @@ func (plan *stackPlan) canRollBack() bool {
 }
 
 // differences returns an error that names the services which a deploy has left different from its files, or nil.
-func differences(p ownapi.DeployProgress) error {
+func differences(p api.DeployProgress) error {
 	var all []error
 	for _, s := range p.Stayed {
 		all = append(all, fmt.Errorf("service %s differs from the files: %s", s.Name, s.Why))

@@ -8,15 +8,15 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // request returns the deploy of the plan's stack as the leader gets it, without logins. Its specs are copies.
-func (plan *stackPlan) request() ownapi.DeployRequest {
-	r := ownapi.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune, Record: plan.record()}
+func (plan *stackPlan) request() api.DeployRequest {
+	r := api.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune, Record: plan.record()}
 	r.Partial = plan.o.chosen != nil
 	r.ClosesPorts = plan.o.adopt && plan.o.hasOpenMachines
 	for _, s := range plan.stack.Services {

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/compose"
@@ -24,7 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/siteguard"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // snapshotTimeout limits the search for the snapshots that a rollback names.
@@ -121,7 +121,7 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	level, err := ownapi.New(plan.node).Level(ctx)
+	level, err := api.New(plan.node).Level(ctx)
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 						"again, deploy a file that does", spec.Name, cmp.Or(m.Source, "a volume"), m.Target)
 				}
 			}
-			plan.defaults.Apply(&spec, defaults.OfSites)
+			plan.defaults.Apply(&spec, stackdefaults.OfSites)
 			for _, name := range plan.keepRotated(&spec) {
 				note("service %s keeps secret %s, which has been rotated", spec.Name, name)
 			}
@@ -283,8 +283,8 @@ func (plan *stackPlan) noteSnapshots(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	list, err := ownapi.New(plan.node).Snapshots(ctx, "")
-	first := map[string]ownapi.Snapshot{}
+	list, err := api.New(plan.node).Snapshots(ctx, "")
+	first := map[string]api.Snapshot{}
 	inStack := func(service string) bool { return plan.have.services[service].ID != "" }
 	for _, s := range list.Snapshots { // the newest first
 		precedesLaterChange := s.Why().Code == reason.BeforeChange && s.Time.After(later[0].CreatedAt)

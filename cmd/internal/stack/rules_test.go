@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
@@ -33,7 +33,7 @@ func literal(e ast.Expr) string {
 }
 
 // refusals lists the messages with which managers refuse single specs: those in all functions of package validate
-// that specs.Rules calls.
+// that validate.Rules calls.
 func refusals(t *testing.T) []string {
 	t.Helper()
 	files, err := filepath.Glob("../../../agent/manager/validate/*.go")
@@ -98,7 +98,7 @@ func ofServer(fn *ast.FuncDecl) bool {
 func refused(t *testing.T, file string) error {
 	_, err := compose.Load(t.Context(), compose.Source{
 		Files: []string{"-"}, Stdin: strings.NewReader(file), Stack: "shop", Env: []string{"EMPTY=", "FULL=x"},
-		Rules: specs.Rules{},
+		Rules: validate.Rules{},
 	})
 	return err
 }

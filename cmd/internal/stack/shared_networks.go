@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
@@ -44,7 +44,7 @@ func omitAliasesIn(n network.Summary, stack *compose.Stack, deployed []swarm.Ser
 	isKept := slices.ContainsFunc(deployed, func(have swarm.Service) bool {
 		return attachmentTo(&have.Spec, n.ID) != nil
 	})
-	isShared := isKept || ownapi.SharedWith(n.Labels).HasStack(stack.Name)
+	isShared := isKept || api.SharedWith(n.Labels).HasStack(stack.Name)
 	if n.Labels[compose.LabelStack] == stack.Name || !isShared {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
@@ -37,7 +37,7 @@ func TestOmitAliases(t *testing.T) {
 			},
 		}
 		deployed := []swarm.Service{{Spec: attached("web", tt.deployed)}}
-		labels := map[string]string{ownapi.LabelSharedWith: "shop"}
+		labels := map[string]string{api.LabelSharedWith: "shop"}
 		omitAliasesIn(network.Summary{ID: "proxy-id", Name: "proxy", Labels: labels}, stack, deployed)
 		for _, a := range stack.Services[0].Spec.TaskTemplate.Networks {
 			if want := tt.keepsAlias || a.Target == "own"; (len(a.Aliases) == 1) != want {

@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/sched"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // A deploy labels new services with the volumes that a third one links to theirs, and leaves existing ones as they are.
@@ -39,7 +39,7 @@ volumes: {html: , data: }
 			for _, s := range stack.Services {
 				if label, there := tc.have[s.Spec.Name]; there {
 					s.Spec.Labels = map[string]string{sched.LabelLinkedVolumes: label}
-					defaults.New().Apply(&s.Spec, defaults.OfServices)
+					stackdefaults.New().Apply(&s.Spec, stackdefaults.OfServices)
 					plan.have.services[s.Spec.Name] = swarm.Service{Spec: s.Spec}
 				}
 			}

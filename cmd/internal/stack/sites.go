@@ -9,12 +9,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // useSiteVersions replaces the names of the secrets in a service's sites by the names of the versions that have the
@@ -38,7 +38,7 @@ func (plan *stackPlan) checkSites(ctx context.Context) error {
 		specs = append(specs, s.Spec)
 	}
 	if i, err := service.CheckSites(ctx, plan.node, plan.removed, specs...); err != nil {
-		place := refusalPlace(&plan.stack.Services[i], ownapi.NewRefusal(i, err))
+		place := refusalPlace(&plan.stack.Services[i], api.NewRefusal(i, err))
 		return fmt.Errorf("%sservice %s: %w", place, specs[i].Name, err)
 	}
 	return nil
@@ -46,7 +46,7 @@ func (plan *stackPlan) checkSites(ctx context.Context) error {
 
 // refusalPlace returns the position of what was refused, as "compose.yaml:12: ", or "". That is a site's option, or
 // else the site, or else the service.
-func refusalPlace(s *compose.Service, r ownapi.Refusal) string {
+func refusalPlace(s *compose.Service, r api.Refusal) string {
 	at := cmp.Or(s.SitesAt[r.Route+" "+r.Option], s.SitesAt[r.Route+" "])
 	if at != "" || s.At == "" {
 		return at
@@ -91,8 +91,8 @@ func (plan *stackPlan) sites() (before, after []state.Site) {
 
 // endsEgressList reports whether an existing service has an egress list, and stays without one.
 func (plan *stackPlan) endsEgressList(have *swarm.ServiceSpec) bool {
-	return have.Labels[egresslist.Label] != "" && slices.ContainsFunc(plan.wanted, func(w state.DeployedService) bool {
-		return w.Spec.Name == have.Name && w.Spec.Labels[egresslist.Label] == ""
+	return have.Labels[egress.Label] != "" && slices.ContainsFunc(plan.wanted, func(w state.DeployedService) bool {
+		return w.Spec.Name == have.Name && w.Spec.Labels[egress.Label] == ""
 	})
 }
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -55,13 +55,13 @@ func TestRefusalPlace(t *testing.T) {
     {host: b.test, port: 80,
       default: true}]}`).Services[0]
 	for name, c := range map[string]struct {
-		refusal ownapi.Refusal
+		refusal api.Refusal
 		want    string
 	}{
-		"a site":                   {ownapi.Refusal{Route: "a.test"}, ":2: "},
-		"an option":                {ownapi.Refusal{Route: "b.test", Option: "default"}, ":4: "},
-		"an option without a line": {ownapi.Refusal{Route: "b.test", Option: "later"}, ":3: "},
-		"only a message":           {ownapi.Refusal{Message: "site b.test cannot have the option default"}, ":1: "},
+		"a site":                   {api.Refusal{Route: "a.test"}, ":2: "},
+		"an option":                {api.Refusal{Route: "b.test", Option: "default"}, ":4: "},
+		"an option without a line": {api.Refusal{Route: "b.test", Option: "later"}, ":3: "},
+		"only a message":           {api.Refusal{Message: "site b.test cannot have the option default"}, ":1: "},
 	} {
 		if got := refusalPlace(s, c.refusal); !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

@@ -15,13 +15,13 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 const stackTable = "table {{.Name}}\t{{.Services}}"
@@ -215,7 +215,7 @@ type Options struct {
 	// lostVariables are the variables that checkVariables has refused.
 	lostVariables []string
 	// found has the stack's defaults and notes, once askDefaults has run.
-	found *defaults.Stack
+	found *stackdefaults.Stack
 	// hasOpenMachines is set by askDefaults if the swarm has services that still reach all ports of their machines.
 	hasOpenMachines bool
 	// files has the positions of what has been loaded.
@@ -247,7 +247,7 @@ func (o *Options) Source(p *command.Program, stack string) compose.Source {
 	return compose.Source{
 		Files: o.Files, Stdin: p.In, Env: env, EnvFiles: o.envFiles, Profiles: o.profiles,
 		Stack: stack, Raw: o.raw, Sealed: o.Sealed,
-		Machine: machine, Rules: specs.Rules{},
+		Machine: machine, Rules: validate.Rules{},
 	}
 }
 

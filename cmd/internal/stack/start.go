@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
@@ -36,7 +36,7 @@ func (w *switching) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := ownapi.New(w.node).StartStack(ctx, w.stack); err != nil {
+	if err := api.New(w.node).StartStack(ctx, w.stack); err != nil {
 		return w.explain(ctx, err)
 	}
 	if w.detach {

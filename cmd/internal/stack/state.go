@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/state"
@@ -129,7 +129,7 @@ var stackSecrets = stackContent{
 	},
 	// Secrets cannot be read, so the node compares them.
 	same: func(ctx context.Context, node *client.Client, have swarm.Secret, data []byte) (bool, error) {
-		return ownapi.New(node).CompareSecret(ctx, have.ID, data)
+		return api.New(node).CompareSecret(ctx, have.ID, data)
 	},
 }
 

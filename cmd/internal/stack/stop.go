@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -103,8 +103,8 @@ func (w *switching) stop(ctx context.Context, force bool) error {
 func (w *switching) requestStop(ctx context.Context, force bool) error {
 	told := false
 	for pause := 0; ; pause++ {
-		err := ownapi.New(w.node).StopStack(ctx, w.stack, force)
-		if ownapi.StatusOf(err) != http.StatusConflict {
+		err := api.New(w.node).StopStack(ctx, w.stack, force)
+		if api.StatusOf(err) != http.StatusConflict {
 			return w.explain(ctx, err)
 		}
 		why := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
@@ -121,7 +121,7 @@ func (w *switching) requestStop(ctx context.Context, force bool) error {
 
 // explain replaces a 404 by its cause, if the stack does not exist.
 func (w *switching) explain(ctx context.Context, err error) error {
-	if ownapi.StatusOf(err) != http.StatusNotFound {
+	if api.StatusOf(err) != http.StatusNotFound {
 		return err
 	}
 	services, _ := w.node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(w.stack)}) // the 404 stands

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
@@ -55,10 +55,10 @@ func (plan *stackPlan) prepare(ctx context.Context) error {
 }
 
 // submit has the leader carry out the deploy.
-func (plan *stackPlan) submit(ctx context.Context, request ownapi.DeployRequest) error {
-	api := ownapi.New(plan.node)
-	accepted, err := api.SubmitDeploy(ctx, plan.stack.Name, request)
-	status := ownapi.StatusOf(err) // 0 if err is not an HTTP error response
+func (plan *stackPlan) submit(ctx context.Context, request api.DeployRequest) error {
+	own := api.New(plan.node)
+	accepted, err := own.SubmitDeploy(ctx, plan.stack.Name, request)
+	status := api.StatusOf(err) // 0 if err is not an HTTP error response
 	outcomeUnknown := status == 0 || status >= http.StatusInternalServerError
 	if err != nil && outcomeUnknown {
 		return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("The leader may have got the deploy: see "+
@@ -67,8 +67,8 @@ func (plan *stackPlan) submit(ctx context.Context, request ownapi.DeployRequest)
 	if err != nil {
 		return err
 	}
-	progress := func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error) {
-		return api.DeployProgress(ctx, plan.stack.Name, accepted.Number, from, services)
+	progress := func(ctx context.Context, from int, services bool) (api.DeployProgress, error) {
+		return own.DeployProgress(ctx, plan.stack.Name, accepted.Number, from, services)
 	}
 	return plan.follow(ctx, accepted, progress)
 }

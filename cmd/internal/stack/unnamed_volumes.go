@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
@@ -91,7 +91,7 @@ func (plan *stackPlan) checkDropped(ctx context.Context, s *compose.Service) err
 
 	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s. Save "+
 		"what matters with `%s`, and then add the label %s=%s under deploy.labels; nothing was changed", at(s),
-		s.Spec.Name, enumerate(paths), ownapi.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer),
+		s.Spec.Name, enumerate(paths), api.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer),
 		state.LabelReplaceVolume, strings.Join(slices.Concat(meant, paths), ","))
 }
 
@@ -129,7 +129,7 @@ func (plan *stackPlan) keptWithData(ctx context.Context, s *compose.Service) ([]
 }
 
 // checkKept refuses a new, empty volume in the place of an unnamed one with files, and names the files that a renewal
-// leaves behind. It skips a service without defaults.ImageVolumes, for which the leader only warns.
+// leaves behind. It skips a service without stackdefaults.ImageVolumes, for which the leader only warns.
 func (plan *stackPlan) checkKept(ctx context.Context, s *compose.Service) error {
 	kept, err := plan.keptWithData(ctx, s)
 	if err != nil || !keepsImageFiles(&s.Spec) {

@@ -10,11 +10,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
-	specs "github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
-	defaults "github.com/meshswarm/meshswarm/state/stackdefaults"
+	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
 // planWithPaths returns a plan for service s_a, on a manager whose engine has no images.
@@ -28,7 +28,7 @@ func planWithPaths(t *testing.T, files, running string, paths ...state.DataPath)
 	}
 	t.Cleanup(func() { _ = node.Close() })
 	plan := planOver(t, loadServices(t, files), running)
-	plan.node, plan.knownStats = node, &ownapi.Stats{}
+	plan.node, plan.knownStats = node, &api.Stats{}
 	for _, p := range paths {
 		plan.knownStats.Paths = append(plan.knownStats.Paths, state.NodePath{DataPath: p})
 	}
@@ -107,7 +107,7 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 		plan := planWithPaths(t, c.files, running, kept)
 		plan.p.Err = &said
 		s, old := &plan.stack.Services[0], plan.have.services["s_a"].Spec
-		defaults.New().Apply(&old, defaults.OfServices)
+		stackdefaults.New().Apply(&old, stackdefaults.OfServices)
 		plan.decideDefaults()
 		plan.applyDefaults()
 		if err := plan.checkKept(t.Context(), s); err != nil {
@@ -136,7 +136,7 @@ func TestCopiesNeedNoNamedVolume(t *testing.T) {
 	plan := planWithPaths(t, files, "")
 	plan.decideDefaults()
 	plan.applyDefaults()
-	if err := (specs.Rules{}).Service(plan.stack.Services[0].Spec); err != nil {
+	if err := (validate.Rules{}).Service(plan.stack.Services[0].Spec); err != nil {
 		t.Error(err)
 	}
 }

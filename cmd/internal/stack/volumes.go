@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/spelling"
@@ -141,7 +141,7 @@ func (plan *stackPlan) externalVolumes(ctx context.Context) error {
 	if len(external) == 0 {
 		return nil
 	}
-	list, err := ownapi.New(plan.node).Volumes(ctx, filters.Args{})
+	list, err := api.New(plan.node).Volumes(ctx, filters.Args{})
 	if err != nil {
 		return ctx.Err() // Docker's own managers have no such list
 	}

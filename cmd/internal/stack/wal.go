@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot/pgwal"
 	"github.com/meshswarm/meshswarm/state"
-	database "github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -66,7 +66,7 @@ func postgresVolume(t *swarm.TaskSpec) string {
 			return m.Source
 		}
 	}
-	if len(volumes) > 0 && database.IsPostgres(t.ContainerSpec.Image) {
+	if len(volumes) > 0 && dbimage.IsPostgres(t.ContainerSpec.Image) {
 		return volumes[0].Source
 	}
 	return ""

@@ -9,7 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -37,7 +37,7 @@ type statusBackup struct {
 }
 
 // statusBackups lists the sets that services use and what is in no backup, unless nothing goes to an off-site store.
-func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []statusBackup {
+func statusBackups(nodes []swarm.Node, stats api.Stats, now time.Time) []statusBackup {
 	out, sets := []statusBackup{}, stats.VolumeSets
 	goesOffSite := func(s *state.VolumeSet) bool { return s.Policy.OffSite != "" }
 	if stats.Backups == nil && !slices.ContainsFunc(sets, goesOffSite) {
@@ -81,7 +81,7 @@ func withGaps(backups []statusBackup, gaps []state.BackupGap) []statusBackup {
 	sets := len(backups)
 
 	for _, found := range gaps {
-		g := ownapi.Gap(found)
+		g := api.Gap(found)
 		if g.IsImage() {
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -48,7 +48,7 @@ func TestCostOfDisaster(t *testing.T) {
 	}
 	nodes := []swarm.Node{{ID: "holder", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}}
 	var out strings.Builder
-	printBackups(&out, statusBackups(nodes, ownapi.Stats{VolumeSets: sets}, now))
+	printBackups(&out, statusBackups(nodes, api.Stats{VolumeSets: sets}, now))
 	const want = `
 VOLUMES | OFF-SITE UPLOADS | LOSING ALL MACHINES NOW COSTS
 behind | every 1h | the last 21m
@@ -67,7 +67,7 @@ without-1, without-2 | every 1h | the last 34m
 	if diff := cmp.Diff(want, table); diff != "" || note == "" {
 		t.Errorf("the note is %q, and the table differs:\n%s", note, diff)
 	}
-	if got := statusBackups(nodes, ownapi.Stats{VolumeSets: sets[:1]}, now); len(got) > 0 {
+	if got := statusBackups(nodes, api.Stats{VolumeSets: sets[:1]}, now); len(got) > 0 {
 		t.Errorf("a swarm without off-site backups lists %+v", got)
 	}
 }
@@ -88,7 +88,7 @@ func TestCostAfterRestore(t *testing.T) {
 		"taken over":     {taken: before, want: "every 1h | unknown: the store may have newer data" + rest},
 		"uploaded since": {taken: now, want: "every 1h | the last 1m"},
 	} {
-		stats := ownapi.Stats{Restored: c.restored, VolumeSets: []*state.VolumeSet{{
+		stats := api.Stats{Restored: c.restored, VolumeSets: []*state.VolumeSet{{
 			Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db"}}, Policy: state.BackupPolicy(nil),
 			Recovered: true,
 			Copies:    []state.VolumeCopy{{Node: state.OffSite, Snapshot: "a", Taken: c.taken, WAL: c.wal}},
@@ -110,7 +110,7 @@ func TestCostOfPathsAndGaps(t *testing.T) {
 			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: "a", Taken: now.Add(-5 * time.Minute)}},
 		}
 	}
-	stats := ownapi.Stats{
+	stats := api.Stats{
 		VolumeSets: []*state.VolumeSet{
 			inPlace("2", "spool", nil), inPlace("1", "spool", nil),
 			inPlace("1", "p", map[string]string{"p": "/srv/db"}),

@@ -18,7 +18,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/fvbommel/sortorder"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
@@ -37,7 +37,7 @@ type statusNode struct {
 	Tasks                                                      int
 	Load                                                       *statusLoad
 	Capacity                                                   statusLoad
-	Disks                                                      []ownapi.Disk
+	Disks                                                      []api.Disk
 }
 
 // statusService is a service in the output of status. Load is nil if it is not known.
@@ -50,8 +50,8 @@ type statusService struct {
 	images string
 }
 
-func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats ownapi.Stats) []statusNode {
-	running, measured := map[string]int{}, map[string]ownapi.NodeStats{}
+func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats api.Stats) []statusNode {
+	running, measured := map[string]int{}, map[string]api.NodeStats{}
 	for _, t := range tasks {
 		if t.Status.State == swarm.TaskStateRunning && t.DesiredState != swarm.TaskStateShutdown {
 			running[t.NodeID]++
@@ -76,7 +76,7 @@ func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats ownapi.Stats) []s
 	return out
 }
 
-func statusServices(services []swarm.Service, tasks []swarm.Task, stats ownapi.Stats) []statusService {
+func statusServices(services []swarm.Service, tasks []swarm.Task, stats api.Stats) []statusService {
 	measured := map[string]*statusLoad{}
 	for _, s := range stats.Services {
 		if s.Memory > 0 {
@@ -121,7 +121,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		return nil
 	}
 	fmt.Fprintf(w, "This node is %s, a %s at %s.\n%s", s.Node.Hostname, s.Node.Role, s.Node.Addr, s.note)
-	fmt.Fprint(w, ownapi.WaitingText(s.Node.Waiting))
+	fmt.Fprint(w, api.WaitingText(s.Node.Waiting))
 	if len(s.Nodes)+len(s.Problems) > 0 {
 		printProblems(w, s.Problems)
 	}
@@ -168,11 +168,11 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 }
 
 // fullest formats the used space and the size of the disk that has the least free space.
-func fullest(disks []ownapi.Disk) string {
+func fullest(disks []api.Disk) string {
 	if len(disks) == 0 {
 		return "-"
 	}
-	d := slices.MinFunc(disks, func(a, b ownapi.Disk) int { return cmp.Compare(a.Free, b.Free) })
+	d := slices.MinFunc(disks, func(a, b api.Disk) int { return cmp.Compare(a.Free, b.Free) })
 	return shortSize(d.Size-min(d.Free, d.Size)) + "/" + shortSize(d.Size)
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -206,7 +206,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 		s.Node.Error = cmp.Or(in.Error, string(in.LocalNodeState))
 		return s, nil
 	}
-	machine, _ := ownapi.New(node).Machine(ctx) // it only adds details
+	machine, _ := api.New(node).Machine(ctx) // it only adds details
 	s.Node.Hostname, s.Node.Role = cmp.Or(machine.Hostname, info.Name), "manager"
 	s.Node.Waiting = machine.Waiting
 	switch {
@@ -231,7 +231,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 // explainNoLeader adds the problems of a swarm without a leader. It returns the command's error, which is ifMissing
 // unless enough managers run.
 func (s *swarmStatus) explainNoLeader(ctx context.Context, node *client.Client, ifMissing error) error {
-	managers, _ := ownapi.New(node).Managers(ctx) // without an answer, ifMissing has to do
+	managers, _ := api.New(node).Managers(ctx) // without an answer, ifMissing has to do
 	s.Problems = append(s.Problems, health.Leaderless(managers)...)
 	if health.MajorityRuns(managers) || health.OldManagers(managers) != "" { // no manager is lost
 		return errors.New("this manager cannot report on the swarm until an election succeeds")
@@ -240,7 +240,7 @@ func (s *swarmStatus) explainNoLeader(ctx context.Context, node *client.Client, 
 }
 
 func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error {
-	all, err := health.Read(ctx, node, ownapi.New(node), nil)
+	all, err := health.Read(ctx, node, api.New(node), nil)
 	if err != nil {
 		return err
 	}

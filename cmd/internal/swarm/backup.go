@@ -12,7 +12,7 @@ import (
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -64,7 +64,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 				return verifyBackups(c, p, verify)
 			}
 			files := 1
-			var include ownapi.BackupSetting
+			var include api.BackupSetting
 			if c.IsSet("volumes") {
 				include.Volumes = &volumes
 			}
@@ -92,7 +92,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 			case stop && c.NumFlags() > 1:
 				return errors.New("--stop cannot be combined with other flags")
 			case stop:
-				if err = ownapi.New(node).StopBackups(c.Context); err == nil {
+				if err = api.New(node).StopBackups(c.Context); err == nil {
 					fmt.Fprintln(p.Out, "The swarm backs up neither its state nor its volumes, except for services "+
 						"with x-copies.outside. Existing backups are kept.")
 				}
@@ -193,7 +193,7 @@ func fetchBackup(ctx context.Context, node *client.Client, key backup.Key,
 	if err != nil {
 		return about, err
 	}
-	answer, err := ownapi.New(node).Backup(ctx, body)
+	answer, err := api.New(node).Backup(ctx, body)
 	if err != nil {
 		return about, err
 	}

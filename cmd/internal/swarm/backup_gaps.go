@@ -5,7 +5,7 @@ import (
 	"io"
 	"slices"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -17,7 +17,7 @@ func printGaps(out io.Writer, gaps []state.BackupGap) {
 	}
 
 	for _, found := range gaps {
-		if g := ownapi.Gap(found); found.IsMissing() {
+		if g := api.Gap(found); found.IsMissing() {
 			advice, command := g.Remedy()
 			text := g.Where() + " is not in the off-site backup, because " + g.Why() + "; " + advice
 			fmt.Fprintf(out, "  %s\n      %s\n", output.OneLine(text), output.OneLine(command))
@@ -30,7 +30,7 @@ func printGaps(out io.Writer, gaps []state.BackupGap) {
 // printLeftOut lists what a rule or the user leaves out of the backup, with the reasons.
 func printLeftOut(out io.Writer, gaps []state.BackupGap) {
 	for _, found := range gaps {
-		if g := ownapi.Gap(found); !found.IsMissing() {
+		if g := api.Gap(found); !found.IsMissing() {
 			fmt.Fprintln(out, output.OneLine("Not in the backup: "+g.Where()+", because "+g.Why()))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
@@ -29,7 +29,7 @@ const deletionWarning = "A node that uploads a volume gets the store's credentia
 
 // keepBackups sets up off-site backups. s has what the user has chosen to include.
 func keepBackups(
-	ctx context.Context, p *command.Program, node *client.Client, path, from string, s ownapi.BackupSetting,
+	ctx context.Context, p *command.Program, node *client.Client, path, from string, s api.BackupSetting,
 ) error {
 	store, file, err := snapshot.ReadOffSite(path)
 	if errors.Is(err, snapshot.ErrKey) {
@@ -73,8 +73,8 @@ func keepBackups(
 // setStore is setBackups for a setting with a store and a key. Only the command has the passphrase, so it checks that
 // against the swarm's before anything changes.
 func setStore(
-	ctx context.Context, node *client.Client, s ownapi.BackupSetting, passphrase []byte,
-) (ownapi.BackupOutcome, error) {
+	ctx context.Context, node *client.Client, s api.BackupSetting, passphrase []byte,
+) (api.BackupOutcome, error) {
 	s.CheckPassphrase = true
 	outcome, err := setBackups(ctx, node, s)
 	if err != nil || !outcome.Unchanged {
@@ -82,7 +82,7 @@ func setStore(
 	}
 
 	if backup.Rejects(outcome.Former, passphrase) {
-		return ownapi.BackupOutcome{}, errors.New("the swarm's backups have another passphrase or key, so the one " +
+		return api.BackupOutcome{}, errors.New("the swarm's backups have another passphrase or key, so the one " +
 			"that you have put away would not open new ones: use the same, or run `meshswarm backup --stop` first")
 	}
 
@@ -92,7 +92,7 @@ func setStore(
 
 // warnOfNewKeys says so if a leader of 0.6 has accepted other keys than those that the user has put away. path is the
 // store's file.
-func warnOfNewKeys(w io.Writer, path string, outcome ownapi.BackupOutcome, passphrase []byte) {
+func warnOfNewKeys(w io.Writer, path string, outcome api.BackupOutcome, passphrase []byte) {
 	var what, back string
 	switch key, phrase := outcome.KeyChanged, backup.Rejects(outcome.Former, passphrase); {
 	case key && phrase:
@@ -112,7 +112,7 @@ WARNING: %s changed. The files that you have put away do not open new backups.
 }
 
 // switchCoverage includes volumes or images in the backups that are set up, or leaves them out.
-func switchCoverage(ctx context.Context, p *command.Program, node *client.Client, s ownapi.BackupSetting) error {
+func switchCoverage(ctx context.Context, p *command.Program, node *client.Client, s api.BackupSetting) error {
 	outcome, err := setBackups(ctx, node, s)
 	if err == nil {
 		printCoverage(ctx, p, node, outcome)
@@ -122,20 +122,20 @@ func switchCoverage(ctx context.Context, p *command.Program, node *client.Client
 
 // setBackups also works on a swarm that is too old, which needs a backup before its upgrade. It fails if the leader has
 // ignored a part of the setting.
-func setBackups(ctx context.Context, node *client.Client, s ownapi.BackupSetting) (ownapi.BackupOutcome, error) {
-	outcome, err := ownapi.New(node).KeepBackups(ctx, s)
+func setBackups(ctx context.Context, node *client.Client, s api.BackupSetting) (api.BackupOutcome, error) {
+	outcome, err := api.New(node).KeepBackups(ctx, s)
 	switch {
 	case err != nil, outcome.Unchanged:
 	case command.ValueOf(s.Volumes) && !outcome.Volumes:
-		err = fmt.Errorf("the backups have no volumes: %w", ownapi.ErrOldSwarm)
+		err = fmt.Errorf("the backups have no volumes: %w", api.ErrOldSwarm)
 	case command.ValueOf(s.Images) && !outcome.Images:
-		err = fmt.Errorf("the backups have no images: %w", ownapi.ErrOldSwarm)
+		err = fmt.Errorf("the backups have no images: %w", api.ErrOldSwarm)
 	}
 	return outcome, err
 }
 
 // printCoverage says what is backed up, and what a recovery would lack.
-func printCoverage(ctx context.Context, p *command.Program, node *client.Client, included ownapi.BackupOutcome) {
+func printCoverage(ctx context.Context, p *command.Program, node *client.Client, included api.BackupOutcome) {
 	stats, err := settledStats(ctx, node)
 	var uploaded []string
 	for _, s := range stats.VolumeSets {
@@ -175,12 +175,12 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 }
 
 // isUploading reports whether a gap will close without the user's help.
-func isUploading(g state.BackupGap) bool { return ownapi.Gap(g).IsArriving() }
+func isUploading(g state.BackupGap) bool { return api.Gap(g).IsArriving() }
 
 // settledStats returns the statistics once volume sets and images follow the new setting, or after planTime.
-func settledStats(ctx context.Context, node *client.Client) (ownapi.Stats, error) {
+func settledStats(ctx context.Context, node *client.Client) (api.Stats, error) {
 	for began := time.Now(); ; {
-		stats, err := ownapi.New(node).Stats(ctx)
+		stats, err := api.New(node).Stats(ctx)
 		settled := err == nil
 		for _, g := range stats.BackupGaps {
 			settled = settled && !isUploading(g)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
@@ -70,7 +70,7 @@ func TestWarnOfNewPassphrase(t *testing.T) {
 		{true, "new secret", "WARNING: the key in o.conf and the passphrase have changed"},
 	} {
 		var said strings.Builder
-		outcome := ownapi.BackupOutcome{KeyChanged: c.newKey, Former: backup.Sample(request)}
+		outcome := api.BackupOutcome{KeyChanged: c.newKey, Former: backup.Sample(request)}
 		warnOfNewKeys(&said, "o.conf", outcome, []byte(c.passphrase))
 		got := said.String()
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") || strings.Contains(got, "secret") {
@@ -88,12 +88,12 @@ func TestAnotherPassphraseIsRefused(t *testing.T) {
 
 	changes := make(chan struct{}, 2)
 	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var s ownapi.BackupSetting
+		var s api.BackupSetting
 		json.NewDecoder(r.Body).Decode(&s)
 		if r.Method == http.MethodPost && !s.CheckPassphrase {
 			changes <- struct{}{}
 		}
-		json.NewEncoder(w).Encode(ownapi.BackupOutcome{Former: backup.Sample(request), Unchanged: s.CheckPassphrase})
+		json.NewEncoder(w).Encode(api.BackupOutcome{Former: backup.Sample(request), Unchanged: s.CheckPassphrase})
 	}))
 	defer leader.Close()
 
@@ -103,12 +103,12 @@ func TestAnotherPassphraseIsRefused(t *testing.T) {
 	}
 	defer node.Close()
 
-	_, err = setStore(t.Context(), node, ownapi.BackupSetting{}, []byte("new secret"))
+	_, err = setStore(t.Context(), node, api.BackupSetting{}, []byte("new secret"))
 	if err == nil || !strings.Contains(err.Error(), "backup --stop") || len(changes) > 0 {
 		t.Errorf("another passphrase: %v after %d changes, want a refusal before any", err, len(changes))
 	}
 
-	_, err = setStore(t.Context(), node, ownapi.BackupSetting{}, []byte("old secret"))
+	_, err = setStore(t.Context(), node, api.BackupSetting{}, []byte("old secret"))
 	if err != nil || len(changes) != 1 {
 		t.Errorf("the same passphrase: %v after %d changes, want one change", err, len(changes))
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
-	rehearsal "github.com/meshswarm/meshswarm/agent/backup/verify"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
@@ -101,7 +101,7 @@ func scheduleVerification(ctx context.Context, p *command.Program, o verifyOptio
 	if err != nil {
 		return err
 	}
-	v, err := ownapi.New(node).ScheduleVerification(ctx, every)
+	v, err := api.New(node).ScheduleVerification(ctx, every)
 	switch {
 	case err != nil:
 		return err
@@ -116,35 +116,35 @@ func scheduleVerification(ctx context.Context, p *command.Program, o verifyOptio
 	return nil
 }
 
-func rehearseInSwarm(ctx context.Context, p *command.Program, progress func(string)) (ownapi.Rehearsal, error) {
+func rehearseInSwarm(ctx context.Context, p *command.Program, progress func(string)) (api.Rehearsal, error) {
 	node, err := p.Client()
 	if err != nil {
-		return ownapi.Rehearsal{}, err
+		return api.Rehearsal{}, err
 	}
-	return ownapi.New(node).VerifyBackups(ctx, progress)
+	return api.New(node).VerifyBackups(ctx, progress)
 }
 
 // rehearseHere checks the backups with the user's two files, and asks no swarm.
 func (o verifyOptions) rehearseHere(
 	ctx context.Context, p *command.Program, progress func(string),
-) (ownapi.Rehearsal, error) {
+) (api.Rehearsal, error) {
 	_, file, err := snapshot.ReadOffSite(o.offSite)
 	if err != nil {
-		return ownapi.Rehearsal{}, err
+		return api.Rehearsal{}, err
 	}
 	secret, err := Passphrase(ctx, p, o.passphrase, false)
 	if err != nil {
-		return ownapi.Rehearsal{}, err
+		return api.Rehearsal{}, err
 	}
 	rememberPassphrase(p, o.passphrase)
-	return rehearsal.Run(ctx, rehearsal.Config{
+	return verify.Run(ctx, verify.Config{
 		Store: file, Progress: progress,
 		Gaps: func(v state.View) []state.BackupGap { return sched.VolumePlanner(v, time.Now()).BackupGaps() },
 		Open: func(a *secrets.Archive) (io.Reader, error) { return a.Open(secret) },
 	})
 }
 
-func printRehearsal(out io.Writer, r ownapi.Rehearsal) {
+func printRehearsal(out io.Writer, r api.Rehearsal) {
 	span := func(seconds float64) string {
 		return time.Duration(seconds * float64(time.Second)).Round(time.Second).String()
 	}
@@ -153,7 +153,7 @@ func printRehearsal(out io.Writer, r ownapi.Rehearsal) {
 	fmt.Fprintln(table, "PART\tRESULT\tDATA AGE\tSIZE\tTOOK")
 	for _, p := range r.Parts {
 		result, age := p.Result, "-"
-		if p.Result == ownapi.PartStarted {
+		if p.Result == api.PartStarted {
 			result += " on " + p.Node
 		}
 		if !p.Time.IsZero() {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	publicip "github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
 )
 
 // JoinTokenCommand is `join-token` and `swarm join-token`.
@@ -67,8 +67,8 @@ func joinToken(ctx context.Context, p *command.Program, node *client.Client, rol
 	}
 	join.Print(p.Out, role)
 	own, _ := netip.ParseAddrPort(join.Addr)
-	if hosts := p.SSHHosts(); len(hosts) > 0 && !publicip.IsPublic(own.Addr()) {
-		if overSSH := command.ResolveSSH(ctx, hosts[0]).Addr(); publicip.IsPublic(overSSH) {
+	if hosts := p.SSHHosts(); len(hosts) > 0 && !ipaddr.IsPublic(own.Addr()) {
+		if overSSH := command.ResolveSSH(ctx, hosts[0]).Addr(); ipaddr.IsPublic(overSSH) {
 			fmt.Fprintf(p.Err, "note: %s is a private address. For machines in other networks, first run `meshswarm "+
 				"node add --advertise-addr %s %s`\n", own.Addr(), overSSH, command.SSHAccount(hosts[0]))
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
@@ -32,6 +32,6 @@ func initSwarm(ctx context.Context, p *command.Program, node *client.Client, req
 
 // acceptingLoss returns the request with the user's consent to drop changes.
 func acceptingLoss(req swarm.InitRequest) swarm.InitRequest {
-	req.Spec.Labels = map[string]string{ownapi.LabelAcceptLoss: "true"} // a repair ignores the rest of the spec
+	req.Spec.Labels = map[string]string{api.LabelAcceptLoss: "true"} // a repair ignores the rest of the spec
 	return req
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
@@ -22,8 +22,8 @@ func takeOverCommand(p *command.Program) *cli.Command {
 			"so that a drill does no\nharm. Run this when the swarm that made the backup is lost for good. If that " +
 			"swarm returns, it changes nothing in the\nstores, unless you run this there.",
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			outcome, err := ownapi.New(node).TakeOver(c.Context)
-			if ownapi.IsUnknownRoute(err) || errors.Is(err, ownapi.ErrOldSwarm) {
+			outcome, err := api.New(node).TakeOver(c.Context)
+			if api.IsUnknownRoute(err) || errors.Is(err, api.ErrOldSwarm) {
 				err = removeRestoredLabel(c.Context, node)
 			}
 			if err != nil {

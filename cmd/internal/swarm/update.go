@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/state"
@@ -169,7 +169,7 @@ func reportMetrics(ctx context.Context, p *command.Program, node *client.Client,
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	for {
-		stats, err := ownapi.New(node).Stats(ctx)
+		stats, err := api.New(node).Stats(ctx)
 		if err != nil {
 			return // the time is up: `meshswarm status` names a failure, too
 		}
@@ -222,7 +222,7 @@ func updateCommand(p *command.Program) *cli.Command {
 				setMetrics(&now.Spec, metrics)
 			}
 			if dismissLoss {
-				delete(now.Spec.Labels, ownapi.LabelLostChanges)
+				delete(now.Spec.Labels, api.LabelLostChanges)
 			}
 			if err := node.SwarmUpdate(c.Context, now.Version, now.Spec, swarm.UpdateFlags{}); err != nil {
 				return err

@@ -7,7 +7,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -50,6 +50,6 @@ func (w *webFlags) check(ctx context.Context, node *client.Client) error {
 	if w.proxyProtocolFrom == "" {
 		return nil
 	}
-	_, err := ownapi.New(node).Level(ctx)
+	_, err := api.New(node).Level(ctx)
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -30,9 +30,9 @@ func dfCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			var measured []answer[ownapi.DiskUsage]
+			var measured []answer[api.DiskUsage]
 			var failures []error
-			for _, a := range askAll(c.Context, nodes, ownapi.New(node).DiskUsage) {
+			for _, a := range askAll(c.Context, nodes, api.New(node).DiskUsage) {
 				if a.err != nil {
 					failures = append(failures, a.err)
 					continue
@@ -59,13 +59,13 @@ func dfCommand(p *command.Program) *cli.Command {
 	}
 }
 
-func printUsage(format formatter.Context, nodes []answer[ownapi.DiskUsage]) error {
+func printUsage(format formatter.Context, nodes []answer[api.DiskUsage]) error {
 	header := &usageRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 		"Node": "NODE", "Images": "IMAGES", "Containers": "CONTAINERS", "BuildCache": "BUILD CACHE",
 		"Volumes": "VOLUMES", "Snapshots": "SNAPSHOTS", "Logs": "LOGS", "Raft": "RAFT", "Other": "OTHER",
 		"Free": "FREE", "Reclaimable": "RECLAIMABLE",
 	}}}
-	return output.Table(format, header, nodes, func(a answer[ownapi.DiskUsage]) formatter.SubContext {
+	return output.Table(format, header, nodes, func(a answer[api.DiskUsage]) formatter.SubContext {
 		return &usageRow{node: a.name, u: a.value}
 	})
 }
@@ -74,7 +74,7 @@ func printUsage(format formatter.Context, nodes []answer[ownapi.DiskUsage]) erro
 type usageRow struct {
 	formatter.HeaderContext
 	node string
-	u    ownapi.DiskUsage
+	u    api.DiskUsage
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -92,7 +92,7 @@ func (r *usageRow) Other() string       { return size(r.u.Other) }
 func (r *usageRow) Reclaimable() string { return size(r.u.Reclaimable) }
 
 // Bytes has the same sizes as numbers, for scripts.
-func (r *usageRow) Bytes() ownapi.DiskUsage { return r.u }
+func (r *usageRow) Bytes() api.DiskUsage { return r.u }
 
 func (r *usageRow) Free() string {
 	var disks []string

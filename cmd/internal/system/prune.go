@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
@@ -35,8 +35,8 @@ func pruneCommand(p *command.Program) *cli.Command {
 					return err
 				}
 			}
-			prune := func(ctx context.Context, id string) (ownapi.Pruned, error) {
-				return ownapi.New(node).PruneNode(ctx, id, all)
+			prune := func(ctx context.Context, id string) (api.Pruned, error) {
+				return api.New(node).PruneNode(ctx, id, all)
 			}
 			var failures []error
 			for _, a := range askAll(c.Context, nodes, prune) {
@@ -67,7 +67,7 @@ func pruneWarning(nodes []target, all bool) string {
 		"  - the build cache, including that of your own builds with Docker\n  - " + images
 }
 
-func printPruned(p *command.Program, node string, done ownapi.Pruned) {
+func printPruned(p *command.Program, node string, done api.Pruned) {
 	fmt.Fprintf(p.Out, "%s: freed %s, %s free now\n", node, size(done.Freed), size(done.Free))
 	if done.UsersImages > 0 {
 		fmt.Fprintf(p.Err, "note: %s: unneeded images with your own tags: %d; --all deletes them, too\n", node,

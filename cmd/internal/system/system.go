@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
@@ -44,7 +44,7 @@ func targets(p *command.Program, c *cli.Context, node *client.Client) (list []ta
 	}
 	nodes, err := node.NodeList(c.Context, swarm.NodeListOptions{})
 	if errdefs.IsUnavailable(err) {
-		machine, unknown := ownapi.Get[ownapi.Machine](c.Context, ownapi.New(node), ownapi.PathMachine)
+		machine, unknown := api.Get[api.Machine](c.Context, api.New(node), api.PathMachine)
 		if unknown != nil {
 			return nil, err
 		}
@@ -91,13 +91,13 @@ func askAll[T any](ctx context.Context, nodes []target, ask func(context.Context
 }
 
 func describe(n target, err error) error {
-	refusal, refused := errors.AsType[*ownapi.Error](err)
+	refusal, refused := errors.AsType[*api.Error](err)
 	switch {
 	case err == nil:
 		return nil
 	case !refused || refusal.Message == "":
 		return fmt.Errorf("%s: %w", n.name, err)
-	case ownapi.IsUnknownRoute(err): // a worker cannot ask for the swarm's level
+	case api.IsUnknownRoute(err): // a worker cannot ask for the swarm's level
 		return fmt.Errorf("%s: it or the manager is too old for this command: run `meshswarm upgrade`", n.name)
 	}
 	return fmt.Errorf("%s: %s", n.name, refusal.Message)

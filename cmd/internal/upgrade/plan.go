@@ -18,9 +18,9 @@ import (
 	"github.com/fvbommel/sortorder"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
-	nodeprogram "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/node/binary"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -36,7 +36,7 @@ var upgradeOrder = []string{"manager", "worker", "leader"}
 // upgradeStep is what an upgrade does with one node.
 type upgradeStep struct {
 	id, name, role string
-	from           ownapi.Program
+	from           api.Program
 	down           bool
 	// isLoneMember is set for a member that is upgraded through its own socket, without a leader to ask.
 	isLoneMember bool
@@ -129,7 +129,7 @@ func (u upgrade) findNodes(ctx context.Context, names []string) (steps []*upgrad
 	}
 
 	// Other errors are left to the nodes, whose new agents check this again.
-	if _, err := ownapi.New(u.node).Level(ctx); errors.Is(err, ownapi.ErrOldSwarm) {
+	if _, err := api.New(u.node).Level(ctx); errors.Is(err, api.ErrOldSwarm) {
 		return nil, errOldSwarm
 	}
 
@@ -268,7 +268,7 @@ func (u upgrade) printNewVersion(ctx context.Context, steps []*upgradeStep, p Bi
 		return nil
 	}
 	path, _ := filepath.Abs(p.Path)
-	switch v, err := nodeprogram.Describe(ctx, path); {
+	switch v, err := binary.Describe(ctx, path); {
 	case errors.Is(err, fs.ErrPermission): // as after a download
 		fmt.Fprintln(u.Out, "The file is not executable here. Each node tries it before it changes.")
 	case err != nil:

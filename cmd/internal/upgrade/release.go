@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	nodeprogram "github.com/meshswarm/meshswarm/agent/node/binary"
+	"github.com/meshswarm/meshswarm/agent/node/binary"
 )
 
 // The files of a release, as `make dist` writes them.
@@ -63,10 +63,10 @@ func addProgram(programs map[string]Binary, path, want string) error {
 	notOurs := fmt.Errorf("%s is not a meshswarm binary, or is incomplete: name the file %sARCH of a release, or its "+
 		"directory; a package is installed on each machine, before `meshswarm upgrade` without --to",
 		path, releaseProgram)
-	if !info.Mode().IsRegular() || info.Size() > nodeprogram.MaxSize {
+	if !info.Mode().IsRegular() || info.Size() > binary.MaxSize {
 		return notOurs
 	}
-	sum, err := nodeprogram.Sum(path)
+	sum, err := binary.Sum(path)
 	if err != nil {
 		return err
 	}

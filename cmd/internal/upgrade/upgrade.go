@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -35,7 +35,7 @@ const (
 type upgrade struct {
 	*command.Program
 	node *client.Client
-	ownapi.Upgrade
+	api.Upgrade
 }
 
 // Command is `upgrade`.
@@ -43,7 +43,7 @@ func Command(p *command.Program) *cli.Command {
 	var to string
 	var dryRun bool
 	sums := opts.NewListOpts(nil)
-	times := ownapi.Upgrade{Timeout: ownapi.DefaultUpgradeTimeout, DrainTimeout: ownapi.DefaultDrainTimeout}
+	times := api.Upgrade{Timeout: api.DefaultUpgradeTimeout, DrainTimeout: api.DefaultDrainTimeout}
 	return &cli.Command{
 		Name: "upgrade", Usage: "Switch the nodes to another binary, without losing a request",
 		ArgsUsage: "[self|NODE...]",
@@ -182,17 +182,17 @@ func (u upgrade) goBack(ctx context.Context, done []*upgradeStep, failed *upgrad
 }
 
 // ask returns what a node says about its program.
-func (u upgrade) ask(ctx context.Context, id string) (ownapi.Program, error) {
+func (u upgrade) ask(ctx context.Context, id string) (api.Program, error) {
 	ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
 	defer cancel()
-	return ownapi.New(u.node).Program(ctx, id, false)
+	return api.New(u.node).Program(ctx, id, false)
 }
 
 // inspect is like ask, but the node also reads its binaries, which takes longer.
-func (u upgrade) inspect(ctx context.Context, id string) (ownapi.Program, error) {
+func (u upgrade) inspect(ctx context.Context, id string) (api.Program, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute+u.Timeout)
 	defer cancel()
-	return ownapi.New(u.node).Program(ctx, id, true)
+	return api.New(u.node).Program(ctx, id, true)
 }
 
 func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
@@ -207,7 +207,7 @@ func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
 	defer f.Close()
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
-	return ownapi.New(u.node).SendProgram(ctx, s.id, s.sum, f)
+	return api.New(u.node).SendProgram(ctx, s.id, s.sum, f)
 }
 
 // removePrograms deletes the binaries that were sent to the nodes, unless a node is upgrading: another command may need
@@ -221,20 +221,20 @@ func (u upgrade) removePrograms(ctx context.Context, steps []*upgradeStep) {
 	for _, s := range steps {
 		if s.file != "" {
 			ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
-			_ = ownapi.New(u.node).RemovePrograms(ctx, s.id)
+			_ = api.New(u.node).RemovePrograms(ctx, s.id)
 			cancel()
 		}
 	}
 }
 
 // change switches a node to the binary with a checksum, and returns when it is healthy with that binary.
-func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now ownapi.Program, err error) {
+func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now api.Program, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*u.Timeout+goBackTimeout) // to stage the program, and to try it
 	defer cancel()
 	to := u.Upgrade
 	to.SHA256 = sum
 	// The request may have worked even if its answer is an error, so the node's state decides.
-	refusal := ownapi.New(u.node).Upgrade(ctx, s.id, to)
+	refusal := api.New(u.node).Upgrade(ctx, s.id, to)
 	tick := time.NewTicker(upgradePoll)
 	defer tick.Stop()
 	late := time.After(u.Timeout)

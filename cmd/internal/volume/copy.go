@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
@@ -25,7 +25,7 @@ type copying struct {
 }
 
 func copyCommand(p *command.Program) *cli.Command {
-	o := copying{p: p, pause: ownapi.DefaultExportPause}
+	o := copying{p: p, pause: api.DefaultExportPause}
 	return &cli.Command{
 		Name: "cp", Aliases: []string{"clone", "copy"}, Usage: "Create a volume with the files of another one",
 		ArgsUsage: "VOLUME NEW",
@@ -60,21 +60,21 @@ func (o *copying) copy(ctx context.Context, node *client.Client, source, target 
 			return err
 		}
 	}
-	api := ownapi.New(node)
-	return importVolume(ctx, o.p, node, target, cmp.Or(o.to, o.from), func(on string) (ownapi.Imported, error) {
+	own := api.New(node)
+	return importVolume(ctx, o.p, node, target, cmp.Or(o.to, o.from), func(on string) (api.Imported, error) {
 		m, stop := showProgress(ctx, o.p, o.quiet, target)
 		defer stop()
-		archive, err := api.ExportVolume(ctx, o.from, source, o.pause)
+		archive, err := own.ExportVolume(ctx, o.from, source, o.pause)
 		if err != nil {
-			return ownapi.Imported{}, err
+			return api.Imported{}, err
 		}
 		defer archive.Close()
 		if archive.Warning != "" && o.pause > 0 {
-			return ownapi.Imported{}, fmt.Errorf("the copy would not be crash-consistent, so a database in it may be "+
+			return api.Imported{}, fmt.Errorf("the copy would not be crash-consistent, so a database in it may be "+
 				"damaged: %s. Allow a longer --pause, or stop the stack first; --pause 0 copies the files while they "+
 				"change", archive.Warning)
 		}
 		m.size.Store(archive.Size)
-		return api.ImportVolume(ctx, on, target, io.TeeReader(archive, m))
+		return own.ImportVolume(ctx, on, target, io.TeeReader(archive, m))
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
@@ -61,7 +61,7 @@ func (c *snapshotChoice) replays() (_ bool, until time.Time, err error) {
 
 // furthest returns the latest point to which PostgreSQL's WAL can advance a snapshot, and the snapshot with only the
 // nodes whose WAL reaches that point.
-func furthest(s ownapi.Snapshot) (ownapi.Snapshot, snapshot.WALPoint) {
+func furthest(s api.Snapshot) (api.Snapshot, snapshot.WALPoint) {
 	var best snapshot.WALPoint
 	for _, point := range s.Reach {
 		if point.Index > best.Index {
@@ -74,17 +74,17 @@ func furthest(s ownapi.Snapshot) (ownapi.Snapshot, snapshot.WALPoint) {
 }
 
 // instantOf returns the time of the state that a snapshot restores together with its WAL.
-func instantOf(s ownapi.Snapshot) time.Time {
+func instantOf(s api.Snapshot) time.Time {
 	_, point := furthest(s)
 	return cmp.Or(point.Time, s.Time)
 }
 
 // latest returns the snapshot that restores the latest state. list holds a volume set's snapshots, newest first. If
 // until is set, it returns the latest state up to that time, and an error if that state is much earlier.
-func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
+func latest(list []api.Snapshot, until time.Time) (api.Snapshot, error) {
 	all, oldest := list, list[len(list)-1]
 	if !until.IsZero() {
-		list = slices.DeleteFunc(slices.Clone(list), func(s ownapi.Snapshot) bool { return s.Time.After(until) })
+		list = slices.DeleteFunc(slices.Clone(list), func(s api.Snapshot) bool { return s.Time.After(until) })
 	}
 	if len(list) == 0 {
 		return oldest, fmt.Errorf("there is no snapshot from before %s: the oldest is from %s",
@@ -110,13 +110,13 @@ func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
 var errOnlySnapshots = errors.New("--time needs a PostgreSQL whose WAL is kept, and this volume has only snapshots")
 
 // hasPostgres reports whether a snapshot is of a PostgreSQL whose set asks for WAL.
-func hasPostgres(s ownapi.Snapshot) bool {
+func hasPostgres(s api.Snapshot) bool {
 	return s.Postgres != nil || s.WAL != nil || len(s.Reach) > 0
 }
 
 // rests reports whether one of a set's snapshots shows a stopped database, which the next snapshot has found unchanged.
-func rests(list []ownapi.Snapshot, s ownapi.Snapshot) bool {
-	i := slices.IndexFunc(list, func(o ownapi.Snapshot) bool { return o.ID == s.ID })
+func rests(list []api.Snapshot, s api.Snapshot) bool {
+	i := slices.IndexFunc(list, func(o api.Snapshot) bool { return o.ID == s.ID })
 	return i > 0 && s.RestsUntil(&list[i-1].Header)
 }
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -40,8 +40,8 @@ func TestParseTime(t *testing.T) {
 func TestLatest(t *testing.T) {
 	minute := func(n int) time.Time { return berlinNoon.Add(time.Duration(n) * time.Minute) }
 	// reach has the minute that the WAL of each node reaches.
-	taken := func(id string, epoch uint64, at int, reach map[string]int) ownapi.Snapshot {
-		s := ownapi.Snapshot{
+	taken := func(id string, epoch uint64, at int, reach map[string]int) api.Snapshot {
+		s := api.Snapshot{
 			Header: snapshot.Header{ID: id, Epoch: epoch, Time: minute(at)},
 			Nodes:  []string{"a", "b"}, Reach: map[string]snapshot.WALPoint{},
 		}
@@ -50,34 +50,34 @@ func TestLatest(t *testing.T) {
 		}
 		return s
 	}
-	stopped := func(id string, at int, files byte) ownapi.Snapshot {
+	stopped := func(id string, at int, files byte) api.Snapshot {
 		s := taken(id, 1, at, nil)
 		s.Postgres, s.Root = &snapshot.Postgres{}, []snapshot.Hash{{files}}
 		return s
 	}
 	for name, c := range map[string]struct {
-		list  []ownapi.Snapshot
+		list  []api.Snapshot
 		until time.Time
 		want  string
 	}{
-		"without WAL": {[]ownapi.Snapshot{taken("new", 1, 5, nil), taken("old", 1, 1, nil)}, time.Time{}, "new [a b]"},
-		"the shortest replay": {[]ownapi.Snapshot{
+		"without WAL": {[]api.Snapshot{taken("new", 1, 5, nil), taken("old", 1, 1, nil)}, time.Time{}, "new [a b]"},
+		"the shortest replay": {[]api.Snapshot{
 			taken("new", 1, 5, map[string]int{"a": 8, "b": 9}), taken("old", 1, 1, map[string]int{"b": 9}),
 		}, time.Time{}, "new [b]"},
-		"an older snapshot with more WAL": {[]ownapi.Snapshot{
+		"an older snapshot with more WAL": {[]api.Snapshot{
 			taken("new", 1, 5, nil), taken("old", 1, 1, map[string]int{"a": 9}),
 		}, time.Time{}, "old [a]"},
-		"not a former holder's": {[]ownapi.Snapshot{
+		"not a former holder's": {[]api.Snapshot{
 			taken("new", 2, 5, nil), taken("old", 1, 1, map[string]int{"a": 9}),
 		}, time.Time{}, "new [a b]"},
-		"before a failover": {[]ownapi.Snapshot{
+		"before a failover": {[]api.Snapshot{
 			taken("new", 2, 5, nil), taken("old", 1, 1, map[string]int{"a": 4}),
 		}, minute(4), "old [a]"},
-		"in a gap":  {[]ownapi.Snapshot{taken("old", 1, 1, map[string]int{"a": 2})}, minute(4), "no WAL for"},
-		"unchanged": {[]ownapi.Snapshot{stopped("new", 9, 1), stopped("old", 1, 1)}, minute(4), "old [a b]"},
-		"changed":   {[]ownapi.Snapshot{stopped("new", 9, 2), stopped("old", 1, 1)}, minute(4), "no WAL for"},
-		"no WAL":    {[]ownapi.Snapshot{taken("old", 1, 1, nil)}, minute(4), "use --snapshot old"},
-		"too early": {[]ownapi.Snapshot{taken("old", 1, 1, nil)}, minute(0), "the oldest is"},
+		"in a gap":  {[]api.Snapshot{taken("old", 1, 1, map[string]int{"a": 2})}, minute(4), "no WAL for"},
+		"unchanged": {[]api.Snapshot{stopped("new", 9, 1), stopped("old", 1, 1)}, minute(4), "old [a b]"},
+		"changed":   {[]api.Snapshot{stopped("new", 9, 2), stopped("old", 1, 1)}, minute(4), "no WAL for"},
+		"no WAL":    {[]api.Snapshot{taken("old", 1, 1, nil)}, minute(4), "use --snapshot old"},
+		"too early": {[]api.Snapshot{taken("old", 1, 1, nil)}, minute(0), "the oldest is"},
 	} {
 		s, err := latest(c.list, c.until)
 		s, _ = furthest(s)
@@ -101,7 +101,7 @@ func TestOffSiteMayHaveTime(t *testing.T) {
 func TestPrintSpans(t *testing.T) {
 	at := func(ms int) time.Time { return time.Date(2026, 5, 1, 12, 0, 0, ms*1e6, time.Local) }
 	h := snapshot.Header{Set: "s", Volumes: []snapshot.Volume{{Name: "pg"}}}
-	c := catalog{snapshots: []ownapi.Snapshot{{Header: h}, {Header: h}}, spans: map[string][]snapshot.Span{"s": {
+	c := catalog{snapshots: []api.Snapshot{{Header: h}, {Header: h}}, spans: map[string][]snapshot.Span{"s": {
 		{From: at(500), To: at(5500), Run: "a", Broken: true}, {From: at(6100), To: at(6900), Run: "b"},
 		{From: at(7000), To: at(9000)},
 	}}}
@@ -119,10 +119,10 @@ func TestPrintSpans(t *testing.T) {
 // After `volume rm` and a new volume of that name, the refusal offers each one together with its WAL.
 func TestChoicesIncludeWAL(t *testing.T) {
 	at := func(minute int) time.Time { return time.Date(2026, 5, 1, 12, minute, 0, 0, time.Local) }
-	taken := func(id, set string, minute int) ownapi.Snapshot {
-		return ownapi.Snapshot{Header: snapshot.Header{ID: id, Set: set, Time: at(minute)}, Nodes: []string{"a"}}
+	taken := func(id, set string, minute int) api.Snapshot {
+		return api.Snapshot{Header: snapshot.Header{ID: id, Set: set, Time: at(minute)}, Nodes: []string{"a"}}
 	}
-	c := catalog{snapshots: []ownapi.Snapshot{taken("new", "2", 30), taken("old", "1", 5), taken("older", "1", 1)}}
+	c := catalog{snapshots: []api.Snapshot{taken("new", "2", 30), taken("old", "1", 5), taken("older", "1", 1)}}
 	c.snapshots[1].Reach = map[string]snapshot.WALPoint{"a": {Index: 9, Time: at(20)}}
 	lines := strings.Split(c.choices(), "\n  ")
 	if len(lines) != 3 || !strings.HasPrefix(lines[1], "--snapshot new  (") ||

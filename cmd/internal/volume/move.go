@@ -15,7 +15,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -59,9 +59,9 @@ func moveCommand(p *command.Program) *cli.Command {
 				return errors.New("give either --to NODE or --cancel")
 			}
 			if cancel {
-				return r.explain(ownapi.New(node).CancelMove(c.Context, name))
+				return r.explain(api.New(node).CancelMove(c.Context, name))
 			}
-			set, err := ownapi.New(node).MoveVolume(c.Context, name, to)
+			set, err := api.New(node).MoveVolume(c.Context, name, to)
 			if err != nil {
 				set, err = underWay(c.Context, node, name, state.HolderChange{Kind: state.ChangeMove, To: to}, err)
 			}
@@ -77,8 +77,8 @@ func moveCommand(p *command.Program) *cli.Command {
 }
 
 // failOver lets a lost volume continue from a snapshot, and waits for that.
-func failOver(ctx context.Context, p *command.Program, node *client.Client, name string, f ownapi.Failover) error {
-	set, err := ownapi.New(node).FailOver(ctx, name, f)
+func failOver(ctx context.Context, p *command.Program, node *client.Client, name string, f api.Failover) error {
+	set, err := api.New(node).FailOver(ctx, name, f)
 	if err != nil {
 		asked := state.HolderChange{Kind: state.ChangeFailover, To: f.Node, Snapshot: f.Snapshot, Until: f.Until}
 		set, err = underWay(ctx, node, name, asked, err)

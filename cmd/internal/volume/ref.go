@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -95,7 +95,7 @@ func volumeOf(name string) string {
 
 // ofNode returns the snapshots of the sets that a node has held last, or else of those that it has ever held. node is
 // a name or an ID. The snapshots of each set must be in their order, the newest first.
-func ofNode(all []ownapi.Snapshot, node string) []ownapi.Snapshot {
+func ofNode(all []api.Snapshot, node string) []api.Snapshot {
 	last, ever := map[string]bool{}, map[string]bool{}
 	for _, s := range all {
 		isItsOwn := s.Node == node || s.Set == node || (len(s.Nodes) > 0 && s.Nodes[0] == node)
@@ -106,7 +106,7 @@ func ofNode(all []ownapi.Snapshot, node string) []ownapi.Snapshot {
 	}
 
 	for _, sets := range []map[string]bool{last, ever} {
-		found := slices.DeleteFunc(slices.Clone(all), func(s ownapi.Snapshot) bool { return !sets[s.Set] })
+		found := slices.DeleteFunc(slices.Clone(all), func(s api.Snapshot) bool { return !sets[s.Set] })
 		if len(found) > 0 {
 			return found
 		}
@@ -115,7 +115,7 @@ func ofNode(all []ownapi.Snapshot, node string) []ownapi.Snapshot {
 }
 
 // holdersOf returns the names of the nodes that have taken the newest snapshot of each set.
-func holdersOf(all []ownapi.Snapshot) (nodes []string) {
+func holdersOf(all []api.Snapshot) (nodes []string) {
 	seen := map[string]bool{}
 	for _, s := range all {
 		if !seen[s.Set] {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -35,11 +35,11 @@ func TestErrorsShowThePath(t *testing.T) {
 }
 
 func TestSnapshotsOfNode(t *testing.T) {
-	var all []ownapi.Snapshot
+	var all []api.Snapshot
 	// Set one has gone from a to b, and two from b to c.
 	for _, s := range []string{"1 one b", "2 one a", "3 two c", "4 two b"} {
 		f := strings.Fields(s)
-		all = append(all, ownapi.Snapshot{Header: snapshot.Header{ID: f[0], Set: f[1], Node: f[2]}})
+		all = append(all, api.Snapshot{Header: snapshot.Header{ID: f[0], Set: f[1], Node: f[2]}})
 	}
 
 	for node, want := range map[string]string{"a": "12", "b": "12", "c": "34", "d": ""} {

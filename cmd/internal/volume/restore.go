@@ -15,13 +15,12 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
-	stackvolume "github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -85,10 +84,10 @@ func restoreCommand(p *command.Program) *cli.Command {
 // explainUnknown replaces a manager's "not found" if the swarm has no volume with that name. The manager looks only at
 // volume sets, so it advises turning on copies.
 func explainUnknown(ctx context.Context, node *client.Client, name string, refusal error) error {
-	if ownapi.StatusOf(refusal) != http.StatusNotFound {
+	if api.StatusOf(refusal) != http.StatusNotFound {
 		return refusal
 	}
-	if _, err := ownapi.New(node).VolumeSet(ctx, name); ownapi.StatusOf(err) != http.StatusNotFound {
+	if _, err := api.New(node).VolumeSet(ctx, name); api.StatusOf(err) != http.StatusNotFound {
 		return refusal
 	}
 	found, warnings, err := named(ctx, node, volumeOf(name))
@@ -120,7 +119,7 @@ func (o *restoreOptions) restore(ctx context.Context, p *command.Program, node *
 	case o.force && (o.as != "" || c.dataDir != ""):
 		return errors.New("--force replaces the volume's node: it cannot be combined with --as or --data-dir")
 	case o.as == "" && !needsCatalog:
-		f := ownapi.Failover{Node: o.on, Snapshot: c.explicitID(), Force: o.force}
+		f := api.Failover{Node: o.on, Snapshot: c.explicitID(), Force: o.force}
 		return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
 	}
 	return o.fromCatalog(patient(ctx, p), p, node, name)
@@ -134,13 +133,13 @@ func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, no
 		return err
 	}
 	from.warnIfEarly(p)
-	swarm := ownapi.New(node)
+	swarm := api.New(node)
 	set, err := swarm.VolumeSet(ctx, name)
-	if set.InPlace || ownapi.StatusOf(err) == http.StatusConflict { // the snapshot says which node's it is
+	if set.InPlace || api.StatusOf(err) == http.StatusConflict { // the snapshot says which node's it is
 		name = from.volume + "@" + from.Set
 		set, err = swarm.VolumeSet(ctx, name)
 	}
-	if err != nil && ownapi.StatusOf(err) != http.StatusNotFound {
+	if err != nil && api.StatusOf(err) != http.StatusNotFound {
 		return suggestDataDir(ctx, node, err)
 	}
 	known := err == nil
@@ -163,7 +162,7 @@ func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, no
 			return fmt.Errorf("this swarm knows volume %s: leave out --data-dir to continue from the copies on "+
 				"its nodes, or restore with --as NAME", name)
 		}
-		f := ownapi.Failover{Node: o.on, Snapshot: from.ID, Until: from.upTo.Time, Force: o.force}
+		f := api.Failover{Node: o.on, Snapshot: from.ID, Until: from.upTo.Time, Force: o.force}
 		if offSite, ok := from.catalog.store.(*snapshot.OffSite); ok {
 			if err := checkSameStore(ctx, swarm, &set, offSite, o.choice.file); err != nil {
 				return err
@@ -178,12 +177,12 @@ func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, no
 		maps.Copy(labels, old.Labels)
 	}
 	if as != from.volume { // it is the user's, and outlives the stack
-		labels[stackvolume.LabelRestoredFrom] = from.volume
+		labels[state.LabelRestoredFrom] = from.volume
 	}
-	return importVolume(ctx, p, node, as, o.on, func(on string) (ownapi.Imported, error) {
+	return importVolume(ctx, p, node, as, o.on, func(on string) (api.Imported, error) {
 		if ours {
 			if err := swarm.SpareSnapshot(ctx, name, from.ID); err != nil {
-				return ownapi.Imported{}, err
+				return api.Imported{}, err
 			}
 		}
 		return swarm.ImportPass(ctx, on, snapshot.Volume{Name: as, Labels: labels},
@@ -206,7 +205,7 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 		from.warnIfEarly(p)
 		c.id, until = from.ID, from.upTo.Time
 	}
-	set, err := ownapi.New(node).RestoreUntil(ctx, name, c.id, until)
+	set, err := api.New(node).RestoreUntil(ctx, name, c.id, until)
 	if err != nil {
 		asked := state.HolderChange{Kind: state.ChangeRestore, Snapshot: c.id, Until: until}
 		set, err = underWay(ctx, node, name, asked, err)
@@ -217,12 +216,12 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 	if err := follow(ctx, p, node, name, set); err != nil {
 		return err
 	}
-	list, _ := ownapi.New(node).Snapshots(ctx, volumeOf(name)) // `volume snapshots` shows it, too
-	isRestored := func(s ownapi.Snapshot) bool { return s.ID == c.id }
+	list, _ := api.New(node).Snapshots(ctx, volumeOf(name)) // `volume snapshots` shows it, too
+	isRestored := func(s api.Snapshot) bool { return s.ID == c.id }
 	if i := slices.IndexFunc(list.Snapshots, isRestored); i >= 0 && until.IsZero() { // follow has printed until
 		printDataTime(p, list.Snapshots[i].Time)
 	}
-	saved := func(s ownapi.Snapshot) bool {
+	saved := func(s api.Snapshot) bool {
 		why := s.Why()
 		isOfThisRestore := s.Set == set.ID && s.Epoch == set.Epoch && strings.HasSuffix(why.ID, c.id)
 		return why.Code == reason.BeforeRestore && isOfThisRestore
@@ -251,7 +250,7 @@ func (c snapshotChoice) chooseAnywhere(ctx context.Context, p *command.Program, 
 // checkSameStore refuses a file from --outside that describes another store than the volume set's secret, because the
 // next holder reads from the secret's store, and then writes to it.
 func checkSameStore(
-	ctx context.Context, swarm ownapi.Client, set *state.VolumeSet, o *snapshot.OffSite, file string,
+	ctx context.Context, swarm api.Client, set *state.VolumeSet, o *snapshot.OffSite, file string,
 ) error {
 	if set.OffSiteSecret == "" {
 		return fmt.Errorf("volume %s has no off-site backups (%s): restore with --as NAME", set.Name(),

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -59,7 +59,7 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 		return err
 	}
 
-	lost, unsure := ownapi.LostSets(sets, nodes)
+	lost, unsure := api.LostSets(sets, nodes)
 	var failed []error
 	for _, s := range unsure {
 		failed = append(failed, fmt.Errorf("volume %s is on a node that does not answer, but is not down yet: wait "+
@@ -68,13 +68,13 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 
 	for i, firstRound := 0, len(lost); i < len(lost); i++ {
 		s := lost[i]
-		err := restoreSet(ctx, p, node, s, ownapi.NodeFor(s, on, sets, nodes))
+		err := restoreSet(ctx, p, node, s, api.NodeFor(s, on, sets, nodes))
 		if ctx.Err() != nil {
 			return errors.Join(append(failed, err, notBegun(lost[i+1:]))...)
 		}
 
 		// The leader may find a node for it once the other data of its tasks has one.
-		if i < firstRound-1 && s.InPlace && ownapi.StatusOf(err) == http.StatusConflict {
+		if i < firstRound-1 && s.InPlace && api.StatusOf(err) == http.StatusConflict {
 			lost = append(lost, s)
 		} else {
 			failed = append(failed, err)
@@ -90,11 +90,11 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 
 // restoreSet restores a lost set if a service needs it, and updates s.
 func restoreSet(ctx context.Context, p *command.Program, node *client.Client, s *state.VolumeSet, to string) error {
-	api, name := ownapi.New(node), ownapi.ExactRef(s)
+	own, name := api.New(node), api.ExactRef(s)
 
 	isNeeded := len(s.Users) > 0
 	if s.InPlace { // an earlier restore may have brought its replicas all that they read
-		now, err := api.VolumeSet(ctx, name)
+		now, err := own.VolumeSet(ctx, name)
 		if err != nil && !errdefs.IsNotFound(err) {
 			return err
 		}
@@ -105,11 +105,11 @@ func restoreSet(ctx context.Context, p *command.Program, node *client.Client, s 
 		return nil
 	}
 
-	if err := failOver(ctx, p, node, name, ownapi.Failover{Node: to}); err != nil {
+	if err := failOver(ctx, p, node, name, api.Failover{Node: to}); err != nil {
 		return err
 	}
 
-	now, err := api.VolumeSet(ctx, name)
+	now, err := own.VolumeSet(ctx, name)
 	if err == nil {
 		*s = now
 	}
@@ -128,7 +128,7 @@ func awaitHolders(
 			return nil, nil, err
 		}
 
-		if _, unsure := ownapi.LostSets(stats.VolumeSets, nodes); len(unsure) == 0 || time.Now().After(deadline) {
+		if _, unsure := api.LostSets(stats.VolumeSets, nodes); len(unsure) == 0 || time.Now().After(deadline) {
 			return nodes, stats.VolumeSets, nil
 		}
 		if round == 0 {
@@ -143,15 +143,15 @@ func awaitHolders(
 
 // heardNodes returns the nodes and the statistics. A node counts as unknown until the manager has heard from it,
 // because a swarm that was just restored still shows its former nodes as ready.
-func heardNodes(ctx context.Context, node *client.Client) ([]swarm.Node, ownapi.Stats, error) {
-	stats, err := ownapi.New(node).Stats(ctx)
+func heardNodes(ctx context.Context, node *client.Client) ([]swarm.Node, api.Stats, error) {
+	stats, err := api.New(node).Stats(ctx)
 	if err != nil {
 		return nil, stats, err
 	}
 
 	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
 	for i, n := range nodes {
-		reports := func(s ownapi.NodeStats) bool { return s.ID == n.ID && s.Reporting }
+		reports := func(s api.NodeStats) bool { return s.ID == n.ID && s.Reporting }
 		if n.Status.State == swarm.NodeStateReady && !slices.ContainsFunc(stats.Nodes, reports) {
 			nodes[i].Status.State = swarm.NodeStateUnknown
 		}
@@ -189,8 +189,8 @@ func checkNoneWaits(ctx context.Context, node *client.Client) error {
 
 // withoutSnapshots returns, by the name of a service, a volume or a directory that was only on lost nodes, and is in no
 // set with snapshots.
-func withoutSnapshots(stats ownapi.Stats, nodes []swarm.Node) map[string]string {
-	isUp := func(id string) bool { return ownapi.NodeState(id, nodes) != swarm.NodeStateDown }
+func withoutSnapshots(stats api.Stats, nodes []swarm.Node) map[string]string {
+	isUp := func(id string) bool { return api.NodeState(id, nodes) != swarm.NodeStateDown }
 
 	lacks := map[string]string{}
 	add := func(service, name string) {

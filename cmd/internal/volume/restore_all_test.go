@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -19,7 +19,7 @@ func TestWithoutSnapshots(t *testing.T) {
 		return state.NodePath{DataPath: state.DataPath{Kind: state.PathDirectory, Path: at, Service: service}}
 	}
 
-	stats := ownapi.Stats{
+	stats := api.Stats{
 		VolumeSets: []*state.VolumeSet{
 			{Volumes: []string{"saved"}, Policy: backedUp},
 			{Volumes: []string{"app"}, Paths: map[string]string{"app": "/srv/app"}, Policy: backedUp},

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
@@ -29,7 +29,7 @@ func (o *restoreOptions) resolve(ctx context.Context, node *client.Client, r ref
 	}
 
 	own := r.volume + "@" + o.on
-	if set, err := ownapi.New(node).VolumeSet(ctx, own); err != nil || !set.InPlace {
+	if set, err := api.New(node).VolumeSet(ctx, own); err != nil || !set.InPlace {
 		return r.volume
 	}
 	return own
@@ -38,13 +38,13 @@ func (o *restoreOptions) resolve(ctx context.Context, node *client.Client, r ref
 // holderIsLost reports whether a set's node is down or removed.
 func holderIsLost(ctx context.Context, node *client.Client, s *state.VolumeSet) (bool, error) {
 	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
-	return ownapi.NodeState(s.Holder, nodes) == swarm.NodeStateDown, err
+	return api.NodeState(s.Holder, nodes) == swarm.NodeStateDown, err
 }
 
 // isOnLiveNode reports whether the swarm backs up a path on a node that is not lost. Its set then stays where it is,
 // and the command sends the files.
 func isOnLiveNode(ctx context.Context, node *client.Client, name string) bool {
-	set, err := ownapi.New(node).VolumeSet(ctx, name)
+	set, err := api.New(node).VolumeSet(ctx, name)
 	if err != nil || len(set.Paths) == 0 || set.Change != nil {
 		return false
 	}
@@ -58,8 +58,8 @@ func isOnLiveNode(ctx context.Context, node *client.Client, name string) bool {
 func (o *restoreOptions) intoDirectory(
 	ctx context.Context, p *command.Program, node *client.Client, from *chosen, set *state.VolumeSet,
 ) error {
-	api := ownapi.New(node)
-	level, err := api.Level(ctx)
+	own := api.New(node)
+	level, err := own.Level(ctx)
 	if err != nil {
 		return err
 	}
@@ -77,14 +77,14 @@ func (o *restoreOptions) intoDirectory(
 	}
 
 	if set != nil {
-		if err := api.SpareSnapshot(ctx, ownapi.ExactRef(set), from.ID); err != nil {
+		if err := own.SpareSnapshot(ctx, api.ExactRef(set), from.ID); err != nil {
 			return err
 		}
 	}
 
-	importTo := api.ImportPath
+	importTo := own.ImportPath
 	if o.as == "" && from.member().Labels[snapshot.LabelFile] != "" { // with --as, it arrives in the directory
-		importTo = api.ImportFile
+		importTo = own.ImportFile
 	}
 	imported, err := importTo(ctx, on, from.volume, dir,
 		func(sink snapshot.Sink) error { return from.send(ctx, p, o.quiet, from.volume, sink) })
@@ -137,7 +137,7 @@ func memberName(v snapshot.Volume) string { return cmp.Or(v.Labels[snapshot.Labe
 // explainNested replaces the error for a path without snapshots, if it is stored as a part of another.
 func explainNested(ctx context.Context, p *command.Program, c snapshotChoice, r ref, failure error) error {
 	_, isNotInStore := errors.AsType[notInStoreError](failure)
-	isUnknown := isNotInStore || ownapi.StatusOf(failure) == http.StatusNotFound
+	isUnknown := isNotInStore || api.StatusOf(failure) == http.StatusNotFound
 	if !isUnknown || r.path == "" {
 		return failure
 	}

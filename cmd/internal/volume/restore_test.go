@@ -12,7 +12,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
@@ -31,14 +31,14 @@ func TestNextNodeContinues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	manager := ownapi.Client{Node: node, Send: func(r *http.Request) (*http.Response, error) {
+	manager := api.Client{Node: node, Send: func(r *http.Request) (*http.Response, error) {
 		w := httptest.NewRecorder()
-		w.Header().Set("Trailer", ownapi.ResultTrailer)
+		w.Header().Set("Trailer", api.ResultTrailer)
 		if r.URL.Query().Get("node") == "good" {
 			w.Write(whole.Bytes())
 		} else {
 			w.Write(whole.Bytes()[:whole.Len()*3/4])
-			w.Header().Set(ownapi.ResultTrailer, strconv.Quote("a damaged block"))
+			w.Header().Set(api.ResultTrailer, strconv.Quote("a damaged block"))
 		}
 		return w.Result(), nil
 	}}
@@ -46,7 +46,7 @@ func TestNextNodeContinues(t *testing.T) {
 	p := &command.Program{}
 	p.Out, p.Err = io.Discard, &messages
 	from := &chosen{
-		Snapshot: ownapi.Snapshot{Nodes: []string{"bad", "good"}}, catalog: &catalog{swarm: manager}, volume: "v",
+		Snapshot: api.Snapshot{Nodes: []string{"bad", "good"}}, catalog: &catalog{swarm: manager}, volume: "v",
 	}
 	if err := from.send(t.Context(), p, true, "v", snapshot.NewEncoder(&got)); err != nil ||
 		!bytes.Equal(got.Bytes(), whole.Bytes()) || !strings.Contains(messages.String(), "WARNING: a damaged block") {

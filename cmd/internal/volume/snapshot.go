@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -49,7 +49,7 @@ func snapshotCommand(p *command.Program) *cli.Command {
 }
 
 func takeSnapshot(ctx context.Context, p *command.Program, node *client.Client, name string) error {
-	set, err := ownapi.New(node).TakeSnapshot(ctx, name)
+	set, err := api.New(node).TakeSnapshot(ctx, name)
 	if err != nil {
 		if name == "ls" || name == "list" {
 			return fmt.Errorf("%w\nTo list snapshots, run `meshswarm volume snapshots VOLUME`", err)
@@ -105,7 +105,7 @@ func watchSet(
 	look func(*state.VolumeSet) (done bool, _ error),
 ) error {
 	if set.InPlace {
-		name = ownapi.ExactRef(&set)
+		name = api.ExactRef(&set)
 	}
 
 	for answered := time.Now(); ; {
@@ -115,7 +115,7 @@ func watchSet(
 		if ctxtime.Sleep(ctx, pollEvery) != nil {
 			return fmt.Errorf("the %s continues: `meshswarm volume ls` shows it", what)
 		}
-		switch next, err := ownapi.New(node).VolumeSet(ctx, name); {
+		switch next, err := api.New(node).VolumeSet(ctx, name); {
 		case err == nil:
 			set, answered = next, time.Now()
 		case errdefs.IsNotFound(err), time.Since(answered) > leaderPatience:
@@ -126,12 +126,12 @@ func watchSet(
 
 // removeSnapshot removes a snapshot of the nodes, or one that only the off-site store may have.
 func removeSnapshot(ctx context.Context, p *command.Program, node *client.Client, name, id string) error {
-	swarm := ownapi.New(node)
+	swarm := api.New(node)
 	list, err := swarm.Snapshots(ctx, volumeOf(name))
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(list.Snapshots, func(s ownapi.Snapshot) bool { return s.ID == id })
+	i := slices.IndexFunc(list.Snapshots, func(s api.Snapshot) bool { return s.ID == id })
 	if i < 0 {
 		if set, err := swarm.VolumeSet(ctx, name); err != nil || set.Policy.OffSite == "" || !snapshot.ValidID(id) {
 			return noSnapshot(name, id)
@@ -141,9 +141,9 @@ func removeSnapshot(ctx context.Context, p *command.Program, node *client.Client
 	isNewest := false
 	if i >= 0 {
 		ofSet := list.Snapshots[i].Set
-		isNewest = i == slices.IndexFunc(list.Snapshots, func(s ownapi.Snapshot) bool { return s.Set == ofSet })
+		isNewest = i == slices.IndexFunc(list.Snapshots, func(s api.Snapshot) bool { return s.Set == ofSet })
 		if set, err := swarm.VolumeSet(ctx, volumeOf(name)+"@"+ofSet); err == nil && set.InPlace {
-			name = ownapi.ExactRef(&set)
+			name = api.ExactRef(&set)
 		}
 	}
 	if err := swarm.RemoveSnapshot(ctx, name, id); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -71,8 +71,8 @@ type store interface {
 
 // catalog is the snapshots of the swarm's nodes, or of a store.
 type catalog struct {
-	snapshots []ownapi.Snapshot
-	swarm     ownapi.Client // without a Node if there is a store
+	snapshots []api.Snapshot
+	swarm     api.Client // without a Node if there is a store
 	store     store
 	// until limits how far each snapshot's WAL is followed (its Reach); zero for no limit.
 	until time.Time
@@ -122,8 +122,8 @@ func listNodes(
 	if err != nil {
 		return nil, err
 	}
-	var list ownapi.SnapshotList
-	if swarm := ownapi.New(node); replays {
+	var list api.SnapshotList
+	if swarm := api.New(node); replays {
 		list, err = swarm.SnapshotsWithWAL(ctx, volume, until)
 	} else {
 		list, err = swarm.Snapshots(ctx, volume)
@@ -131,7 +131,7 @@ func listNodes(
 	for _, w := range list.Warnings {
 		fmt.Fprintln(p.Err, "WARNING: "+w)
 	}
-	all := &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node), until: until, spans: list.Spans}
+	all := &catalog{snapshots: list.Snapshots, swarm: api.New(node), until: until, spans: list.Spans}
 	return all, suggestDataDir(ctx, node, err)
 }
 
@@ -179,7 +179,7 @@ func (c *snapshotChoice) listLocally(ctx context.Context, p *command.Program, vo
 
 // suggestDataDir adds advice on --data-dir, which needs no manager, if a node has refused because it is not a manager.
 func suggestDataDir(ctx context.Context, node *client.Client, err error) error {
-	if ownapi.StatusOf(err) != http.StatusServiceUnavailable {
+	if api.StatusOf(err) != http.StatusServiceUnavailable {
 		return err
 	}
 	if info, failed := node.Info(ctx); failed != nil || info.Swarm.ControlAvailable {
@@ -202,7 +202,7 @@ func listStore(ctx context.Context, p *command.Program, from store, place, volum
 	all := &catalog{store: from}
 	for _, h := range headers {
 		if volume == "" || h.Has(volume) {
-			all.snapshots = append(all.snapshots, ownapi.Snapshot{Header: h, Nodes: []string{place}})
+			all.snapshots = append(all.snapshots, api.Snapshot{Header: h, Nodes: []string{place}})
 		}
 	}
 	if volume != "" && len(all.snapshots) == 0 {
@@ -223,7 +223,7 @@ func (e notInStoreError) Error() string {
 
 // chosen is one volume in one snapshot.
 type chosen struct {
-	ownapi.Snapshot
+	api.Snapshot
 	catalog *catalog
 	volume  string
 	// upTo is how far WAL is added to it.
@@ -241,9 +241,9 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 		return nil, fmt.Errorf("found no snapshot of volume %s", volume)
 	}
 	candidates, set := all.snapshots, all.snapshots[0].Set
-	hasSeveralSets := slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != set })
+	hasSeveralSets := slices.ContainsFunc(all.snapshots, func(s api.Snapshot) bool { return s.Set != set })
 	if c.explicitID() != "" {
-		i := slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id })
+		i := slices.IndexFunc(all.snapshots, func(s api.Snapshot) bool { return s.ID == c.id })
 		if i < 0 {
 			return nil, all.missing(ctx, volume, c.id)
 		}
@@ -347,17 +347,17 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 				"WAL": "WAL UNTIL", "Span": "SPAN",
 			}}}
 			table := snapshotTable
-			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return len(s.Reach) > 0 }) {
+			if slices.ContainsFunc(all.snapshots, func(s api.Snapshot) bool { return len(s.Reach) > 0 }) {
 				table += "\t{{.WAL}}"
 			}
-			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Reason != "" }) {
+			if slices.ContainsFunc(all.snapshots, func(s api.Snapshot) bool { return s.Reason != "" }) {
 				table += "\t{{.Reason}}"
 			}
 			if all.store != nil && len(holdersOf(all.snapshots)) > 1 { // WHERE does not tell them apart
 				table += "\t{{.Holder}}"
 			}
 			err = output.Table(list.Formatter(p, table, ""), header, all.snapshots,
-				func(s ownapi.Snapshot) formatter.SubContext {
+				func(s api.Snapshot) formatter.SubContext {
 					return &snapshotRow{s: s, span: all.spanOf(s), names: names}
 				})
 			if err == nil && !list.Quiet && list.Format == "" { // scripts read the rows of the standard output
@@ -372,7 +372,7 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 // snapshotRow has the columns of volume snapshots; its methods are the fields of --format.
 type snapshotRow struct {
 	formatter.HeaderContext
-	s     ownapi.Snapshot
+	s     api.Snapshot
 	span  snapshot.Span
 	names func(id string) string
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
@@ -42,7 +42,7 @@ func (c *catalog) findSpans(ctx context.Context) error {
 }
 
 // spanOf returns the span in which a snapshot lies, or the zero Span.
-func (c *catalog) spanOf(s ownapi.Snapshot) snapshot.Span {
+func (c *catalog) spanOf(s api.Snapshot) snapshot.Span {
 	for _, span := range c.spans[s.Set] {
 		if span.Run == s.Run() && !s.Time.Before(span.From) && !s.Time.After(span.To) {
 			return span
@@ -85,17 +85,17 @@ func (c *catalog) printSpans(w io.Writer) {
 
 // choices returns a line for each set, with the flags that choose its latest state, or its last one before --time.
 func (c *catalog) choices() (lines string) {
-	bySet := map[string][]ownapi.Snapshot{}
+	bySet := map[string][]api.Snapshot{}
 	for _, s := range c.snapshots {
 		bySet[s.Set] = append(bySet[s.Set], s)
 	}
-	var states []ownapi.Snapshot
+	var states []api.Snapshot
 	for _, list := range bySet {
 		if s, err := latest(list, c.until); err == nil {
 			states = append(states, s)
 		}
 	}
-	slices.SortFunc(states, func(a, b ownapi.Snapshot) int { return instantOf(b).Compare(instantOf(a)) })
+	slices.SortFunc(states, func(a, b api.Snapshot) int { return instantOf(b).Compare(instantOf(a)) })
 	for _, s := range states {
 		flags := "--snapshot " + s.ID
 		if _, point := furthest(s); point.Index > 0 {
@@ -108,8 +108,8 @@ func (c *catalog) choices() (lines string) {
 }
 
 // warnOfWAL says that a snapshot of a store is restored without the WAL that continues it.
-func (c *catalog) warnOfWAL(ctx context.Context, w io.Writer, s ownapi.Snapshot) error {
-	with := &catalog{snapshots: []ownapi.Snapshot{s}, store: c.store}
+func (c *catalog) warnOfWAL(ctx context.Context, w io.Writer, s api.Snapshot) error {
+	with := &catalog{snapshots: []api.Snapshot{s}, store: c.store}
 	if err := with.findWAL(ctx, time.Time{}); err != nil {
 		return err
 	}

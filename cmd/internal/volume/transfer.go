@@ -20,7 +20,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -38,7 +38,7 @@ func exportCommand(p *command.Program) *cli.Command {
 	var to, on string
 	var quiet bool
 	var choice snapshotChoice
-	pause, paths := ownapi.DefaultExportPause, opts.NewListOpts(nil)
+	pause, paths := api.DefaultExportPause, opts.NewListOpts(nil)
 	return &cli.Command{
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive is crash-consistent: running tasks are paused for a moment. If that takes longer " +
@@ -91,7 +91,7 @@ func exportCommand(p *command.Program) *cli.Command {
 			err = writeArchive(p, to, func(w io.Writer) error {
 				m, stop := showProgress(c.Context, p, quiet, name)
 				defer stop()
-				archive, err := ownapi.New(node).ExportVolume(c.Context, on, name, pause)
+				archive, err := api.New(node).ExportVolume(c.Context, on, name, pause)
 				if err != nil {
 					return err
 				}
@@ -132,13 +132,13 @@ func writeArchive(p *command.Program, path string, write func(io.Writer) error) 
 }
 
 // named returns the volumes with a name on all nodes, and the warnings about nodes that do not answer.
-func named(ctx context.Context, node *client.Client, name string) ([]ownapi.SwarmVolume, []string, error) {
-	list, err := ownapi.New(node).Volumes(ctx, filters.NewArgs())
-	found := slices.DeleteFunc(list.Volumes, func(v ownapi.SwarmVolume) bool { return v.Name != name })
+func named(ctx context.Context, node *client.Client, name string) ([]api.SwarmVolume, []string, error) {
+	list, err := api.New(node).Volumes(ctx, filters.NewArgs())
+	found := slices.DeleteFunc(list.Volumes, func(v api.SwarmVolume) bool { return v.Name != name })
 	return found, list.Warnings, err
 }
 
-func nodesOf(volumes []ownapi.SwarmVolume) string {
+func nodesOf(volumes []api.SwarmVolume) string {
 	var names []string
 	for _, v := range volumes {
 		names = append(names, v.Node)
@@ -149,7 +149,7 @@ func nodesOf(volumes []ownapi.SwarmVolume) string {
 // soleNode returns the ID of the one node that has a volume. flag is the option with which the user picks a node.
 func soleNode(ctx context.Context, node *client.Client, name, flag string) (string, error) {
 	found, warnings, err := named(ctx, node, name)
-	isOnHolder := func(v ownapi.SwarmVolume) bool { return v.Set != nil && !v.Set.InPlace }
+	isOnHolder := func(v api.SwarmVolume) bool { return v.Set != nil && !v.Set.InPlace }
 	if i := slices.IndexFunc(found, isOnHolder); i >= 0 {
 		found = found[i : i+1]
 	}
@@ -199,11 +199,11 @@ func importCommand(p *command.Program) *cli.Command {
 			} else if output.IsTerminal(in) {
 				return errors.New("cannot read an archive from a terminal: name a file with -i, or redirect the input")
 			}
-			return importVolume(c.Context, p, node, c.Args().First(), on, func(on string) (ownapi.Imported, error) {
+			return importVolume(c.Context, p, node, c.Args().First(), on, func(on string) (api.Imported, error) {
 				m, stop := showProgress(c.Context, p, quiet, c.Args().First())
 				defer stop()
 				m.size.Store(size)
-				return ownapi.New(node).ImportVolume(c.Context, on, c.Args().First(), io.TeeReader(in, m))
+				return api.New(node).ImportVolume(c.Context, on, c.Args().First(), io.TeeReader(in, m))
 			})
 		}),
 	}
@@ -213,7 +213,7 @@ func importCommand(p *command.Program) *cli.Command {
 // that exists on any node.
 func importVolume(
 	ctx context.Context, p *command.Program, node *client.Client, name, on string,
-	send func(on string) (ownapi.Imported, error),
+	send func(on string) (api.Imported, error),
 ) error {
 	others, _, err := named(ctx, node, name)
 	if err != nil {
@@ -241,7 +241,7 @@ func importVolume(
 		fmt.Fprintf(p.Err, "WARNING: tasks may go on using the other volume of this name, on %s\n", nodesOf(others))
 	}
 	// This tells the leader, whose tasks may wait for a volume of this name that was lost with its node.
-	if _, err := ownapi.New(node).CreateVolume(ctx, on, volume.CreateOptions{Name: name}); err != nil {
+	if _, err := api.New(node).CreateVolume(ctx, on, volume.CreateOptions{Name: name}); err != nil {
 		fmt.Fprintf(p.Err, "WARNING: the volume is complete, but the leader has not been told: %v\n", err)
 	}
 	fmt.Fprintln(p.Out, name)

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -20,10 +20,10 @@ import (
 func underWay(
 	ctx context.Context, node *client.Client, name string, asked state.HolderChange, refusal error,
 ) (state.VolumeSet, error) {
-	if ownapi.StatusOf(refusal) != http.StatusConflict {
+	if api.StatusOf(refusal) != http.StatusConflict {
 		return state.VolumeSet{}, refusal
 	}
-	set, err := ownapi.New(node).VolumeSet(ctx, name)
+	set, err := api.New(node).VolumeSet(ctx, name)
 	if err != nil || set.Change == nil {
 		return set, refusal
 	}

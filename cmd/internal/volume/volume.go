@@ -17,7 +17,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -41,7 +41,7 @@ func Command(p *command.Program) *cli.Command {
 }
 
 // warnOfNodes prints a warning for each node that has not answered.
-func warnOfNodes(p *command.Program, list ownapi.VolumeList) {
+func warnOfNodes(p *command.Program, list api.VolumeList) {
 	for _, w := range list.Warnings {
 		fmt.Fprintln(p.Err, "WARNING: "+w)
 	}
@@ -50,10 +50,10 @@ func warnOfNodes(p *command.Program, list ownapi.VolumeList) {
 // suggestVolume returns " (did you mean …?)" if a request has failed because no volume has that name, or "". Users of
 // Compose leave out the name of the stack.
 func suggestVolume(ctx context.Context, node *client.Client, name string, err error) string {
-	if ownapi.StatusOf(err) != http.StatusNotFound {
+	if api.StatusOf(err) != http.StatusNotFound {
 		return ""
 	}
-	list, _ := ownapi.New(node).Volumes(ctx, filters.NewArgs()) // without the list, there is no hint
+	list, _ := api.New(node).Volumes(ctx, filters.NewArgs()) // without the list, there is no hint
 	var all, inStacks []string
 	for _, v := range list.Volumes {
 		all = append(all, v.Name)
@@ -79,9 +79,9 @@ func listCommand(p *command.Program) *cli.Command {
 		Flags: append(list.Flags("Print only the names"),
 			flags.Bool(&cluster, "cluster", "Show only cluster volumes, with their own columns")),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			read := ownapi.New(node).VolumesWithSizes
+			read := api.New(node).VolumesWithSizes
 			if list.Quiet || cluster {
-				read = ownapi.New(node).Volumes
+				read = api.New(node).Volumes
 			}
 			got, err := read(c.Context, list.Filter.Value())
 			warnOfNodes(p, got)
@@ -89,10 +89,10 @@ func listCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			table, setting := volumeTable, "volumesFormat"
-			if slices.ContainsFunc(got.Volumes, func(v ownapi.SwarmVolume) bool { return v.Set != nil }) {
+			if slices.ContainsFunc(got.Volumes, func(v api.SwarmVolume) bool { return v.Set != nil }) {
 				table += "\t{{.Copies}}"
 			}
-			stores := func(v ownapi.SwarmVolume) bool { return v.Set != nil && v.Set.Status.Stored > 0 }
+			stores := func(v api.SwarmVolume) bool { return v.Set != nil && v.Set.Status.Stored > 0 }
 			if slices.ContainsFunc(got.Volumes, stores) {
 				table += "\t{{.Snapshots}}"
 			}
@@ -100,7 +100,7 @@ func listCommand(p *command.Program) *cli.Command {
 			if cluster {
 				table, setting = clusterTable, ""
 				got.Volumes = slices.DeleteFunc(got.Volumes,
-					func(v ownapi.SwarmVolume) bool { return v.ClusterVolume == nil })
+					func(v api.SwarmVolume) bool { return v.ClusterVolume == nil })
 			}
 			if list.Quiet && list.Format == "" {
 				for i, v := range got.Volumes {
@@ -128,7 +128,7 @@ func listCommand(p *command.Program) *cli.Command {
 				"Status":       "STATUS",
 			}}}
 			return output.Table(list.Formatter(p, table, setting), header, got.Volumes,
-				func(v ownapi.SwarmVolume) formatter.SubContext { return &volumeRow{v: v, names: names} })
+				func(v api.SwarmVolume) formatter.SubContext { return &volumeRow{v: v, names: names} })
 		}),
 	}
 }
@@ -136,7 +136,7 @@ func listCommand(p *command.Program) *cli.Command {
 // volumeRow has the columns of volume ls; its methods are the fields of --format.
 type volumeRow struct {
 	formatter.HeaderContext
-	v     ownapi.SwarmVolume
+	v     api.SwarmVolume
 	names func(id string) string
 }
 
@@ -171,13 +171,13 @@ func inspectCommand(p *command.Program) *cli.Command {
 			if on != "" {
 				f.Add("node", on)
 			}
-			all, err := ownapi.New(node).Volumes(c.Context, f)
+			all, err := api.New(node).Volumes(c.Context, f)
 			warnOfNodes(p, all)
 			if err != nil {
 				return err
 			}
 			var keys []string // one for each node that has it
-			found := map[string]ownapi.SwarmVolume{}
+			found := map[string]api.SwarmVolume{}
 			for _, name := range c.Args().Slice() {
 				missing := true
 				for _, v := range all.Volumes {
@@ -250,7 +250,7 @@ func createCommand(p *command.Program) *cli.Command {
 				}
 				on = info.Swarm.NodeID
 			}
-			made, err := ownapi.New(node).CreateVolume(c.Context, on, volume.CreateOptions{
+			made, err := api.New(node).CreateVolume(c.Context, on, volume.CreateOptions{
 				Name: c.Args().First(), Driver: driver, DriverOpts: options.GetAll(),
 				Labels: opts.ConvertKVStringsToMap(labels.GetSlice()),
 			})
@@ -280,7 +280,7 @@ func removeCommand(p *command.Program) *cli.Command {
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(), func(name string) error {
 				err := withRef(name, "", func(name string) error {
-					return ownapi.New(node).RemoveVolume(c.Context, name, on, force)
+					return api.New(node).RemoveVolume(c.Context, name, on, force)
 				})
 				if hint := suggestVolume(c.Context, node, name, err); hint != "" {
 					return fmt.Errorf("%w%s", err, hint)
@@ -312,7 +312,7 @@ func pruneCommand(p *command.Program) *cli.Command {
 					return err
 				}
 			}
-			got, err := ownapi.New(node).PruneVolumes(c.Context, f)
+			got, err := api.New(node).PruneVolumes(c.Context, f)
 			warnOfNodes(p, got)
 			if err != nil {
 				return err

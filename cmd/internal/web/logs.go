@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -65,7 +65,7 @@ func (o *logsOptions) run(c *cli.Context, p *command.Program, node *client.Clien
 		return format(to, l)
 	}}
 	printer.PassOver = p.PassOverManager
-	if err := printer.Print(c.Context, ownapi.New(node), q); err != nil {
+	if err := printer.Print(c.Context, api.New(node), q); err != nil {
 		return err
 	}
 	if !printed && !q.Follow && o.format == "" {

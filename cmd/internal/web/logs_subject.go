@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/spelling"
 	"github.com/meshswarm/meshswarm/state"
@@ -25,14 +25,14 @@ type subject struct{ Stack, Service, Site string }
 // directory holds the services and sites that the user may see, for looking up a name.
 type directory struct {
 	services []swarm.Service
-	sites    []ownapi.Site
+	sites    []api.Site
 	// scope is nil unless the user is a deployer.
 	scope *state.Scope
 }
 
 // findSubject returns the site, service or stack that a name stands for, even a removed one whose records remain.
 func findSubject(ctx context.Context, node *client.Client, name string) (subject, error) {
-	own := ownapi.New(node)
+	own := api.New(node)
 	rights, err := own.Self(ctx)
 	if err != nil {
 		return subject{}, err
@@ -48,7 +48,7 @@ func findSubject(ctx context.Context, node *client.Client, name string) (subject
 		return d.onlyStack()
 	}
 	// Without the list, a site is found by its records.
-	if d.sites, err = own.Sites(ctx); err != nil && ownapi.StatusOf(err) != http.StatusForbidden {
+	if d.sites, err = own.Sites(ctx); err != nil && api.StatusOf(err) != http.StatusForbidden {
 		return subject{}, err
 	}
 	if found, exists := d.find(name); exists {
@@ -105,7 +105,7 @@ func (d *directory) find(name string) (found subject, exists bool) {
 	if slices.ContainsFunc(d.services, func(s swarm.Service) bool { return stackOf(s) == name }) {
 		return subject{Stack: name}, true
 	}
-	at := slices.IndexFunc(d.sites, func(s ownapi.Site) bool { return s.Route == routeOf(name) })
+	at := slices.IndexFunc(d.sites, func(s api.Site) bool { return s.Route == routeOf(name) })
 	if at < 0 {
 		return subject{}, false
 	}
@@ -148,7 +148,7 @@ func (d *directory) names() (all []string) {
 	return all
 }
 
-func hasRecords(ctx context.Context, own ownapi.Client, s subject) (has bool, err error) {
+func hasRecords(ctx context.Context, own api.Client, s subject) (has bool, err error) {
 	q := logs.Query{Kind: logs.Requests, Service: s.Service, Site: s.Site, Tail: new(1)}
 	stream, err := own.Logs(ctx, s.Stack, q.Values())
 	if err != nil {

@@ -5,14 +5,14 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestFindSubject(t *testing.T) {
 	web := swarm.Service{ID: "s1"}
 	web.Spec.Name, web.Spec.Labels = "shop_web", map[string]string{state.LabelStack: "shop"}
-	d := directory{services: []swarm.Service{web}, sites: []ownapi.Site{{Route: "a.test/API", ServiceID: "s1"}}}
+	d := directory{services: []swarm.Service{web}, sites: []api.Site{{Route: "a.test/API", ServiceID: "s1"}}}
 	for name, want := range map[string]subject{
 		"shop":                     {Stack: "shop"},
 		"shop_web":                 {Stack: "shop", Service: "shop_web"},

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -38,7 +38,7 @@ func authorityCommand(p *command.Program) *cli.Command {
 		Description: "It signs the domains that end in .internal, .test, .localhost and .home.arpa, and is valid for " +
 			"no others. Add it to the clients of such sites.",
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			authority, err := ownapi.New(node).SiteAuthority(c.Context)
+			authority, err := api.New(node).SiteAuthority(c.Context)
 			fmt.Fprint(p.Out, authority.Cert)
 			return err
 		}),
@@ -51,7 +51,7 @@ func retryCommand(p *command.Program) *cli.Command {
 		Description: "The leader also retries automatically, at growing intervals. Let's Encrypt allows five " +
 			"failures per domain and hour, so first fix what `meshswarm web ls` shows.",
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
-			if err := ownapi.New(node).RetryCertificate(c.Context, c.Args().First()); err != nil {
+			if err := api.New(node).RetryCertificate(c.Context, c.Args().First()); err != nil {
 				return err
 			}
 			fmt.Fprintln(p.Out, "The leader asks the CA again: `meshswarm web ls` shows the outcome.")
@@ -69,7 +69,7 @@ func listCommand(p *command.Program) *cli.Command {
 			flags.Bool(&list.Quiet, "quiet,q", "Print only the routes"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			all, err := ownapi.New(node).Sites(c.Context)
+			all, err := api.New(node).Sites(c.Context)
 			if err != nil {
 				return err
 			}
@@ -79,20 +79,20 @@ func listCommand(p *command.Program) *cli.Command {
 				"Addresses": "ADDRESSES", "MaxBody": "MAX BODY", "Rate": "RATE", "Guards": "GUARDS",
 			}}}
 			table := siteTable
-			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Addresses != nil }) {
+			if slices.ContainsFunc(all, func(s api.Site) bool { return s.Addresses != nil }) {
 				table = strings.Replace(table, "{{.Problem}}", "{{.Addresses}}\t{{.Problem}}", 1)
 			}
-			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.MaxBody != 0 }) {
+			if slices.ContainsFunc(all, func(s api.Site) bool { return s.MaxBody != 0 }) {
 				table = strings.Replace(table, "{{.Service}}", "{{.Service}}\t{{.MaxBody}}", 1)
 			}
-			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Rate != "" }) {
+			if slices.ContainsFunc(all, func(s api.Site) bool { return s.Rate != "" }) {
 				table = strings.Replace(table, "{{.Certificate}}", "{{.Rate}}\t{{.Certificate}}", 1)
 			}
-			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Guards != nil }) {
+			if slices.ContainsFunc(all, func(s api.Site) bool { return s.Guards != nil }) {
 				table += "\t{{.Guards}}"
 			}
 			return output.Table(list.Formatter(p, table, ""), header, all,
-				func(s ownapi.Site) formatter.SubContext { return &siteRow{s: s, all: all} })
+				func(s api.Site) formatter.SubContext { return &siteRow{s: s, all: all} })
 		}),
 	}
 }
@@ -100,8 +100,8 @@ func listCommand(p *command.Program) *cli.Command {
 // siteRow has the columns of web ls; its methods are the fields of --format.
 type siteRow struct {
 	formatter.HeaderContext
-	s   ownapi.Site
-	all []ownapi.Site // in the order of their routes
+	s   api.Site
+	all []api.Site // in the order of their routes
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -114,7 +114,7 @@ func (r *siteRow) Service() string { return r.s.Service }
 
 // State is the site's state, or "blocked" for a ready site that answers with a fixed status.
 func (r *siteRow) State() string {
-	if r.s.Status != 0 && r.s.State == ownapi.SiteReady {
+	if r.s.Status != 0 && r.s.State == api.SiteReady {
 		return fmt.Sprintf("blocked (%d)", r.s.Status)
 	}
 	return r.s.State

@@ -19,7 +19,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	images "github.com/meshswarm/meshswarm/engine/imagestore"
+	"github.com/meshswarm/meshswarm/engine/imagestore"
 	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
@@ -113,23 +113,23 @@ func contextOf(t testing.TB, entries ...string) *Context {
 func imageOf(t testing.TB, shared bool, layers ...[]byte) fs.FS {
 	t.Helper()
 	dir, log := filepath.Join(t.TempDir(), "store"), slog.New(slog.DiscardHandler)
-	open := func() (*images.Store, error) { return images.Open(dir, log) }
+	open := func() (*imagestore.Store, error) { return imagestore.Open(dir, log) }
 	if shared {
 		if err := userns.Check(); err != nil {
 			skiptest.Lacks(t, "this account cannot use user namespaces: %v", err)
 		}
-		sharing := images.Sharing{IDs: userns.Available(), InUse: func(string) bool { return false }}
-		open = func() (*images.Store, error) { return images.OpenShared(dir, log, sharing) }
+		sharing := imagestore.Sharing{IDs: userns.Available(), InUse: func(string) bool { return false }}
+		open = func() (*imagestore.Store, error) { return imagestore.OpenShared(dir, log, sharing) }
 	}
 	store, err := open()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close(); _ = userns.RemoveAll(dir) })
-	steps, image := images.Steps{Store: store}, images.Image{}
+	steps, image := imagestore.Steps{Store: store}, imagestore.Image{}
 	for _, data := range layers {
 		write := func(w io.Writer) error { _, err := w.Write(data); return err }
-		if image, err = steps.Extend(t.Context(), images.Step{Parent: image.ID, Layer: write}); err != nil {
+		if image, err = steps.Extend(t.Context(), imagestore.Step{Parent: image.ID, Layer: write}); err != nil {
 			t.Fatal(err)
 		}
 	}

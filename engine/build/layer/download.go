@@ -17,8 +17,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	ipv6only "github.com/meshswarm/meshswarm/internal/ipaddr"
-	buildproxy "github.com/meshswarm/meshswarm/internal/proxyenv"
+	"github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/proxyenv"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -53,7 +53,7 @@ func CheckURL(source, checksum string) (isURL bool, err error) {
 
 // Route says how a download may reach its server.
 type Route struct {
-	Proxy buildproxy.BuildProxy
+	Proxy proxyenv.BuildProxy
 	// IsPublic is set for a build that may reach only public addresses.
 	IsPublic func(netip.Addr) bool
 	// CheckMachine, if set, refuses the ports of the node's own machine.
@@ -63,14 +63,14 @@ type Route struct {
 // Download gets the file at a URL, and keeps it in the directory dir until done is called. It reaches what tasks reach
 // outside of the swarm: neither the node's loopback nor link-local addresses. The checksum may be empty.
 func Download(ctx context.Context, source, checksum, dir string, route Route) (s Source, done func(), err error) {
-	var nat64 ipv6only.NAT64
-	lacksIPv4 := ipv6only.IsIPv6Only()
+	var nat64 ipaddr.NAT64
+	lacksIPv4 := ipaddr.IsIPv6Only()
 	if lacksIPv4 || route.IsPublic != nil {
-		nat64, _ = ipv6only.FindNAT64(ctx) // the rules below still know the usual prefix, and the metadata address
+		nat64, _ = ipaddr.FindNAT64(ctx) // the rules below still know the usual prefix, and the metadata address
 	}
 	return download(ctx, source, checksum, dir, route, func(to netip.AddrPort) bool {
 		a := to.Addr()
-		if lacksIPv4 && ipv6only.IsMetadata(a) {
+		if lacksIPv4 && ipaddr.IsMetadata(a) {
 			return false
 		}
 		if inner, translated := nat64.ToIPv4(a); translated {

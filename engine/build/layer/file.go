@@ -61,7 +61,7 @@ type image struct {
 	linked map[any]*content
 }
 
-// stage is the part of the result of images.Steps.Files that fs.FS lacks.
+// stage is the part of the result of imagestore.Steps.Files that fs.FS lacks.
 type stage interface {
 	Inode(name string) (any, error)
 	Capabilities(ctx context.Context, name string) (string, error)

@@ -17,7 +17,7 @@ import (
 	"gvisor.dev/gvisor/pkg/unet"
 	"gvisor.dev/gvisor/runsc/config"
 
-	confine "github.com/meshswarm/meshswarm/engine/landlock"
+	"github.com/meshswarm/meshswarm/engine/landlock"
 	"github.com/meshswarm/meshswarm/engine/owners"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
@@ -25,7 +25,7 @@ import (
 const serverName = "test-gofer"
 
 func TestMain(m *testing.M) {
-	confine.Main()
+	landlock.Main()
 	if os.Args[0] != serverName {
 		os.Exit(m.Run())
 	}
@@ -77,7 +77,7 @@ type task struct {
 }
 
 // start serves a path. With landlock the server is under Landlock, if the machine has it.
-func start(t *testing.T, source string, c Config, m Mount, landlock bool) *task {
+func start(t *testing.T, source string, c Config, m Mount, hasLandlock bool) *task {
 	t.Helper()
 	pair := must(unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0))
 	files := []*os.File{must(os.OpenFile(source, unix.O_PATH, 0)), os.NewFile(uintptr(pair[1]), "conn")}
@@ -85,11 +85,11 @@ func start(t *testing.T, source string, c Config, m Mount, landlock bool) *task 
 	c.Mounts = []Mount{m}
 	cmd := command(c)
 	cmd.ExtraFiles = files
-	var rules *confine.Rules
-	if landlock && confine.Check() == nil && !config.CgoEnabled {
-		rules = must(confine.New(confine.NoNetwork))
-		check(errors.Join(rules.AllowPaths(confine.Execute, cmd.Path), rules.AllowPaths(confine.Read, "/proc"),
-			rules.Allow(files[0], confine.Write)))
+	var rules *landlock.Rules
+	if hasLandlock && landlock.Check() == nil && !config.CgoEnabled {
+		rules = must(landlock.New(landlock.NoNetwork))
+		check(errors.Join(rules.AllowPaths(landlock.Execute, cmd.Path), rules.AllowPaths(landlock.Read, "/proc"),
+			rules.Allow(files[0], landlock.Write)))
 	}
 	keep := uint32(0)
 	if c.Real {

@@ -21,7 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/engine/archive"
-	runsc "github.com/meshswarm/meshswarm/engine/gvisor"
+	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/secrets/secretenv"
 )
@@ -31,7 +31,7 @@ var filled [][]byte
 
 func main() {
 	shim.Main()
-	runsc.Main()
+	gvisor.Main()
 	archive.Main()
 	secretenv.Main()
 	if err := run(os.Args[1:]); err != nil {

@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	dnstest "github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 )
 
 // UseDNS makes a server the swarm's DNS provider, with the secret "dns".
-func (l *Lab) UseDNS(t testing.TB, s *dnstest.Server) {
+func (l *Lab) UseDNS(t testing.TB, s *zonetest.Server) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "credential")
 	if err := os.WriteFile(file, s.Secret, 0o600); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // Assign returns everything that a node must know, from one view of the store. For many nodes of one view make an
@@ -270,7 +270,7 @@ func (x *Index) task(t *state.Task) state.AssignedTask {
 	if s := x.view.Service(t.ServiceID); s != nil {
 		a.ServiceLabels = s.Spec.Labels
 		if s.Confinement.PublicOnly {
-			a.ServiceLabels = egresslist.Confine(s.Spec.Labels)
+			a.ServiceLabels = egress.Confine(s.Spec.Labels)
 		}
 		a.Machine = s.Machine.For(t)
 		a.RegistryAuth = s.RegistryAuth

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,7 +21,7 @@ const (
 
 // use is one thing that a service's spec asks for.
 type use struct {
-	// key and item are as in ownapi.Denial.
+	// key and item are as in api.Denial.
 	key, item string
 	// what names the use in messages, and why says why a deployer cannot add it. why is empty if any deployer may.
 	what, why string
@@ -44,7 +44,7 @@ type Checker struct {
 	v     state.View
 	scope *state.Scope
 	// engines returns the volumes of all nodes. It is called only for a name that has no recorded owner.
-	engines func() []ownapi.SwarmVolume
+	engines func() []api.SwarmVolume
 	// own are the specs of the services in the scope. ours lists what they use, and others what all other services use.
 	own          []*swarm.ServiceSpec
 	ours, others *references
@@ -57,14 +57,14 @@ type Checker struct {
 }
 
 // NewChecker returns a checker for a deployer. v is the whole swarm. engines may be nil if only Exits is called.
-func NewChecker(v state.View, scope *state.Scope, engines func() []ownapi.SwarmVolume) *Checker {
+func NewChecker(v state.View, scope *state.Scope, engines func() []api.SwarmVolume) *Checker {
 	return newChecker(v, scope, engines, claimedSpecs(v))
 }
 
-func newChecker(v state.View, scope *state.Scope, engines func() []ownapi.SwarmVolume,
+func newChecker(v state.View, scope *state.Scope, engines func() []api.SwarmVolume,
 	specs []*swarm.ServiceSpec) *Checker {
 	if engines == nil {
-		engines = func() []ownapi.SwarmVolume { return nil }
+		engines = func() []api.SwarmVolume { return nil }
 	}
 	c := &Checker{v: v, scope: scope, engines: engines, planned: map[reference]bool{}}
 	c.othersSites = sync.OnceValue(c.readOthersSites)
@@ -134,9 +134,9 @@ func (c *Checker) uses(s *swarm.ServiceSpec) []use {
 }
 
 // Service returns everything in a service's spec that the deployer may not use. The caller must check the images.
-func (c *Checker) Service(s *swarm.ServiceSpec) (denials []ownapi.Denial) {
+func (c *Checker) Service(s *swarm.ServiceSpec) (denials []api.Denial) {
 	deny := func(key, item, message string) {
-		d := ownapi.Denial{Kind: state.KindService, Name: s.Name, Key: key, Item: item, Message: message}
+		d := api.Denial{Kind: state.KindService, Name: s.Name, Key: key, Item: item, Message: message}
 		if !slices.Contains(denials, d) {
 			denials = append(denials, d)
 		}
@@ -204,7 +204,7 @@ func (c *Checker) Exits() (exits []string) {
 
 // MountsNodePath reports whether a service of the scope's stacks has a bind mount.
 func (c *Checker) MountsNodePath() bool {
-	isBind := func(m mount.Mount) bool { return m.Type == mount.TypeBind && !ownapi.ReadsTimeZone(m) }
+	isBind := func(m mount.Mount) bool { return m.Type == mount.TypeBind && !api.ReadsTimeZone(m) }
 	return slices.ContainsFunc(c.own, func(s *swarm.ServiceSpec) bool {
 		container := s.TaskTemplate.ContainerSpec
 		return container != nil && slices.ContainsFunc(container.Mounts, isBind)

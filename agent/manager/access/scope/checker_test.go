@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
 	"github.com/meshswarm/meshswarm/state/portrange/portrangetest"
@@ -102,10 +102,10 @@ func testSwarm(t *testing.T, more ...state.Object) state.View {
 	return store.View()
 }
 
-func engines() (all []ownapi.SwarmVolume) {
+func engines() (all []api.SwarmVolume) {
 	add := func(name, stack string, options map[string]string) {
 		v := volume.Volume{Name: name, Driver: "local", Labels: named("", stack).Labels, Options: options}
-		all = append(all, ownapi.SwarmVolume{EngineVolume: state.EngineVolume{Volume: v}})
+		all = append(all, api.SwarmVolume{EngineVolume: state.EngineVolume{Volume: v}})
 	}
 	add("shop_old_data", "shop_old", nil)
 	add("shop_old_db.1.unnamed-abcdefgh", "shop_old", nil)
@@ -116,7 +116,7 @@ func engines() (all []ownapi.SwarmVolume) {
 	return all
 }
 
-func texts(denials []ownapi.Denial) string {
+func texts(denials []api.Denial) string {
 	var lines []string
 	for _, d := range denials {
 		lines = append(lines, d.Key+": "+d.Message)
@@ -388,7 +388,7 @@ func TestNewObjects(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		denials := map[string][]ownapi.Denial{
+		denials := map[string][]api.Denial{
 			"network": NewChecker(v, shop, nil).Network(&network),
 			"secret":  NewChecker(v, shop, nil).Secret(&secret, nil),
 			"config":  NewChecker(v, shop, nil).Config(&config, nil),

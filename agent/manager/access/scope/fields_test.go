@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -109,10 +109,10 @@ func TestOtherFields(t *testing.T) {
 		{swarm.SecretSpec{}, `Name Labels Data Driver Templating`},
 		{swarm.ConfigSpec{}, `Name Labels Data Templating`},
 		{state.Hook{}, `Command Entrypoint Image User WorkingDir Environment`},
-		{ownapi.OneOffSpec{}, `Command Entrypoint Image User WorkingDir Environment TTY Timeout`},
+		{api.OneOffSpec{}, `Command Entrypoint Image User WorkingDir Environment TTY Timeout`},
 		{container.ExecOptions{}, `User Privileged Tty ConsoleSize AttachStdin AttachStderr AttachStdout DetachKeys Env
 			WorkingDir Cmd Detach`},
-		{ownapi.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial ClosesPorts`},
+		{api.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial ClosesPorts`},
 		{state.NodeCheck{}, `Paths Tasks Images Volumes Devices`}, // agent/apiserver drops Devices
 		{state.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
 			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate Public`},

@@ -7,12 +7,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
-	checkout "github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 // LabelAllowRemoval lists the protections of a stack's service that an update from one of Docker's clients may leave
@@ -23,7 +23,7 @@ const LabelAllowRemoval = "meshswarm-stack.allow-removal"
 var (
 	containerLabels = []string{
 		state.LabelRuntime, state.LabelOwner, state.LabelPreStart, state.LabelPostStart, state.LabelPreStop,
-		state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness, checkout.LabelBoundFiles,
+		state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness, projectfiles.LabelBoundFiles,
 		devices.Label, // its value has a check of its own
 	}
 	serviceLabels = slices.Concat(containerLabels, []string{
@@ -37,14 +37,14 @@ var (
 		state.LabelUpdateSnapshot, state.LabelTemporary, devices.ProblemsLabel, LabelAllowRemoval,
 		state.LabelMayFinish,
 		state.LabelProjectBinds, // backups of paths go only to the swarm's store, which no deployer reads
-		egresslist.Label,        // machineUses checks the entries that do more than narrow
+		egress.Label,            // machineUses checks the entries that do more than narrow
 		state.LabelAliases,      // they apply only in the stack's own networks
 		// The values of these have checks of their own.
 		state.LabelWeb, state.LabelVolumeOffSite, sched.LabelLinkedVolumes, state.LabelBesidePaths,
 	})
 	volumeLabels  = []string{state.LabelProjectPath, state.LabelSeeded}
 	networkLabels = []string{state.LabelAddresses}
-	contentLabels = []string{state.LabelVersionOf, state.LabelProjectPath, checkout.LabelImage}
+	contentLabels = []string{state.LabelVersionOf, state.LabelProjectPath, projectfiles.LabelImage}
 )
 
 // reservedPrefixes begin the labels that meshswarm or an engine acts on. Podman reads those of io.containers.
@@ -83,7 +83,7 @@ func labelUses(s *swarm.ServiceSpec) (uses []use) {
 	}
 	paths, _ := state.BesidePaths(s.Labels)
 	for _, path := range paths { // all nodes would report whether they have it
-		if slices.Contains(ownapi.TimeZoneFiles, path) {
+		if slices.Contains(api.TimeZoneFiles, path) {
 			continue
 		}
 		uses = append(uses, use{key: "deploy.labels", item: state.LabelBesidePaths, what: "the node's path " + path,

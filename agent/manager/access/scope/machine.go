@@ -7,19 +7,19 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 // machineUses returns the extra hosts and the entries of an egress list that plainly name a node's machine. Other
 // entries are free, because they open no machine until an admin has deployed them (state.MachineRule).
 func (c *Checker) machineUses(s *swarm.ServiceSpec) (uses []use) {
-	for _, address := range egresslist.HostAddresses(valueOf(s.TaskTemplate.ContainerSpec).Hosts) {
-		if address == egresslist.HostGateway || c.isNode(address) {
+	for _, address := range egress.HostAddresses(valueOf(s.TaskTemplate.ContainerSpec).Hosts) {
+		if address == egress.HostGateway || c.isNode(address) {
 			uses = append(uses, privilege("extra_hosts", "", "access to the node's machine at "+address, nil))
 		}
 	}
 
-	list := egresslist.In(s.Labels)
+	list := egress.In(s.Labels)
 	if list == nil || ConfinementOf(c.v, stackOf(s)).PublicOnly { // that overrules the entries
 		return uses
 	}
@@ -46,13 +46,13 @@ func (c *Checker) isNode(address string) bool {
 
 // ApprovedHosts returns those addresses of a build's extra hosts that an admin has given to a service of its stack.
 func ApprovedHosts(v state.View, stack string, hosts []string) []string {
-	return slices.DeleteFunc(egresslist.HostAddresses(hosts), func(address string) bool {
+	return slices.DeleteFunc(egress.HostAddresses(hosts), func(address string) bool {
 		return !slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
 			if s.PendingDelete || stackOf(&s.Spec) != stack {
 				return false
 			}
-			has := slices.Contains(egresslist.HostAddresses(valueOf(s.Spec.TaskTemplate.ContainerSpec).Hosts), address)
-			isApproved := slices.Contains(s.Machine.Approved, egresslist.HostEntry(address))
+			has := slices.Contains(egress.HostAddresses(valueOf(s.Spec.TaskTemplate.ContainerSpec).Hosts), address)
+			isApproved := slices.Contains(s.Machine.Approved, egress.HostEntry(address))
 			return has && (isApproved || s.Machine.ClosedFrom == 0)
 		})
 	})

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/state"
-	egresslist "github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/egress"
 )
 
 func TestNamingTheMachineNeedsAnAdmin(t *testing.T) {
@@ -18,9 +18,9 @@ func TestNamingTheMachineNeedsAnAdmin(t *testing.T) {
 	for _, c := range []struct{ name, fields, want string }{
 		{"shop_web", gateway, "needs an admin"},
 		{"shop_web", `"Hosts":["::ffff:192.0.2.1 db"]`, "at 192.0.2.1 needs an admin"},
-		{"shop_web", label(egresslist.Label, "192.0.2.1:5432"), "x-egress: access to the node's machine"},
+		{"shop_web", label(egress.Label, "192.0.2.1:5432"), "x-egress: access to the node's machine"},
 		{"shop_web", `"Hosts":["192.0.2.2 db","127.0.0.1 self"]`, ""},
-		{"shop_web", label(egresslist.Label, "192.0.2.0/24"), ""},
+		{"shop_web", label(egress.Label, "192.0.2.0/24"), ""},
 		{"shop_given", gateway, ""},
 	} {
 		denials := NewChecker(v, shop, engines).Service(specOf(t, c.name, "shop", c.fields))

@@ -8,13 +8,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // checkStack returns why an object with these labels is not in the scope, or "".
 func (c *Checker) checkStack(labels map[string]string) string {
-	if c.owns(labels) && ownapi.IsStackName(labels[state.LabelStack]) {
+	if c.owns(labels) && api.IsStackName(labels[state.LabelStack]) {
 		return ""
 	}
 	return fmt.Sprintf("the label %s has to name one of your stacks (%s)", state.LabelStack,
@@ -36,7 +36,7 @@ func WithStack(s *state.Scope, name string, labels map[string]string) map[string
 	if len(stacks) == 0 { // with a single stack, the refusal is then about the name
 		stacks = s.Stacks
 	}
-	if len(stacks) != 1 || !ownapi.IsStackName(stacks[0]) {
+	if len(stacks) != 1 || !api.IsStackName(stacks[0]) {
 		return labels
 	}
 	all := map[string]string{state.LabelStack: stacks[0]}
@@ -72,11 +72,11 @@ func (c *Checker) checkServiceName(s *swarm.ServiceSpec) string {
 type denials struct {
 	kind state.Kind
 	name string
-	all  []ownapi.Denial
+	all  []api.Denial
 }
 
 func (d *denials) add(key, item, message string) {
-	d.all = append(d.all, ownapi.Denial{Kind: d.kind, Name: d.name, Key: key, Item: item, Message: message})
+	d.all = append(d.all, api.Denial{Kind: d.kind, Name: d.name, Key: key, Item: item, Message: message})
 }
 
 // checkLabels checks the labels of a network, secret or config, and reports whether the object is in the scope. The
@@ -98,7 +98,7 @@ func (c *Checker) checkLabels(d *denials, labels, current map[string]string, all
 var freeNetworkOptions = []string{state.OptionMTU, "encrypted"}
 
 // Network returns everything in a new network's spec that the deployer may not use.
-func (c *Checker) Network(n *swarm.NetworkSpec) []ownapi.Denial {
+func (c *Checker) Network(n *swarm.NetworkSpec) []api.Denial {
 	d := denials{kind: state.KindNetwork, name: n.Name}
 	c.planned[refer(d.kind, n.Name)] = true // services that are checked later may refer to it
 	if !c.checkLabels(&d, n.Labels, nil, networkLabels) {
@@ -126,7 +126,7 @@ func (c *Checker) Network(n *swarm.NetworkSpec) []ownapi.Denial {
 
 // Secret returns everything in a secret's spec that the deployer may not use. old is nil for a new secret. The caller
 // must check any image that the secret names.
-func (c *Checker) Secret(s *swarm.SecretSpec, old *state.Secret) []ownapi.Denial {
+func (c *Checker) Secret(s *swarm.SecretSpec, old *state.Secret) []api.Denial {
 	if old != nil {
 		return c.checkContent(state.KindSecret, s.Annotations, &old.Spec.Annotations).all
 	}
@@ -138,7 +138,7 @@ func (c *Checker) Secret(s *swarm.SecretSpec, old *state.Secret) []ownapi.Denial
 }
 
 // Config is Secret for a config.
-func (c *Checker) Config(s *swarm.ConfigSpec, old *state.Config) []ownapi.Denial {
+func (c *Checker) Config(s *swarm.ConfigSpec, old *state.Config) []api.Denial {
 	if old != nil {
 		return c.checkContent(state.KindConfig, s.Annotations, &old.Spec.Annotations).all
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -46,7 +46,7 @@ func (c *Checker) foreignNetworkUses(a swarm.NetworkAttachmentConfig, n *state.N
 	if n != nil {
 		id = n.ID
 	}
-	isShared := n != nil && ownapi.SharedWith(n.Spec.Labels).HasStack(stack)
+	isShared := n != nil && api.SharedWith(n.Spec.Labels).HasStack(stack)
 	if isShared || (n != nil && c.ours.has(state.KindNetwork, n.Spec.Name)) { // else its ID must not reveal its name
 		name = n.Spec.Name
 	}
@@ -85,7 +85,7 @@ func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) u
 		}
 	case c.owns(ref.object.Annotations().Labels):
 		u.why = ""
-	case ownapi.SharedWith(ref.object.Annotations().Labels).HasStack(stackOf(s)):
+	case api.SharedWith(ref.object.Annotations().Labels).HasStack(stackOf(s)):
 		u.why, u.id = "", identity(key, ref.object.Key())
 	default:
 		a := ref.object.Annotations()

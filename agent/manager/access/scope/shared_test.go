@@ -5,13 +5,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 func sharedWith(stacks string) []state.Object {
 	a := named("lent", "")
-	a.Labels[ownapi.LabelSharedWith] = stacks
+	a.Labels[api.LabelSharedWith] = stacks
 	return []state.Object{
 		&state.Network{ID: "n-lent", Spec: swarm.NetworkSpec{Annotations: a}},
 		&state.Secret{ID: "s-lent", Spec: swarm.SecretSpec{Annotations: a}},
@@ -52,6 +52,6 @@ func TestSharedObjects(t *testing.T) {
 	c := NewChecker(testSwarm(t, sharedWith("*")...), shop, engines)
 	wantText(t, "an alias", texts(c.Service(specOf(t, "shop_web", "shop", attaches("lent", `"db"`)))), "the name db")
 	own := named("shop_b", "shop")
-	own.Labels[ownapi.LabelSharedWith] = "*"
+	own.Labels[api.LabelSharedWith] = "*"
 	wantText(t, "the label", texts(c.Network(&swarm.NetworkSpec{Annotations: own})), "needs an admin")
 }

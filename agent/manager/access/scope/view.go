@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
 	"github.com/meshswarm/meshswarm/state/portrange"
@@ -129,7 +129,7 @@ func (s *selection) owns(labels map[string]string) bool {
 
 // mayUse reports whether a network, secret or config is the scope's own, or is shared with a stack that it covers.
 func (s *selection) mayUse(labels map[string]string) bool {
-	shared := ownapi.SharedWith(labels)
+	shared := api.SharedWith(labels)
 	// Two patterns have a name in common if one covers the other, which HasStack can take for a name.
 	overlaps := slices.ContainsFunc(shared.Stacks, s.scope.HasStack) ||
 		slices.ContainsFunc(s.scope.Stacks, shared.HasStack)
@@ -221,7 +221,7 @@ type Data struct {
 // DataOf returns the data of a scope.
 func DataOf(v state.View, scope *state.Scope) Data {
 	s := selectStacks(v, scope)
-	for _, path := range ownapi.TimeZoneFiles {
+	for _, path := range api.TimeZoneFiles {
 		s.paths[path] = true
 	}
 	return Data{Services: s.services, Volumes: s.volumes, Paths: s.paths, Images: s.images}

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -51,8 +51,8 @@ func tmpfsUses(m mount.Mount) (uses []use) {
 func bindUse(m mount.Mount, s *swarm.ServiceSpec) use {
 	u := mountPrivilege(m, s, "the node's path "+m.Source)
 	switch {
-	case !ownapi.ReadsTimeZone(m):
-		if slices.Contains(ownapi.TimeZoneFiles, m.Source) && !m.ReadOnly {
+	case !api.ReadsTimeZone(m):
+		if slices.Contains(api.TimeZoneFiles, m.Source) && !m.ReadOnly {
 			u.why += ": add :ro"
 		}
 	case valueOf(m.BindOptions).CreateMountpoint:
@@ -167,7 +167,7 @@ func (c *Checker) checkVolume(name, stack string) string {
 }
 
 // duplicates returns the volumes of this name on all nodes.
-func (c *Checker) duplicates(name string) (duplicates []ownapi.SwarmVolume) {
+func (c *Checker) duplicates(name string) (duplicates []api.SwarmVolume) {
 	for _, v := range c.engines() {
 		if strings.EqualFold(v.Name, name) {
 			duplicates = append(duplicates, v)
@@ -189,7 +189,7 @@ func (c *Checker) isLeftover(name string) bool {
 }
 
 // hasDevice reports whether a volume may be something other than a directory of its own.
-func hasDevice(v ownapi.SwarmVolume) bool { return v.Driver != "local" || len(v.Options) > 0 }
+func hasDevice(v api.SwarmVolume) bool { return v.Driver != "local" || len(v.Options) > 0 }
 
 // isOthersVolume reports whether a volume is known to hold something that is not the scope's.
 func (c *Checker) isOthersVolume(name string) bool {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
 
@@ -72,12 +72,12 @@ var commandLines = map[string]string{
 // allowedActions returns the actions whose commands a role may run, sorted.
 func allowedActions(role string) []string {
 	allowed := []string{}
-	if ownapi.MayRun(role, "stack deploy") {
+	if api.MayRun(role, "stack deploy") {
 		allowed = append(allowed, "stack.deploy")
 	}
 	for name, line := range commandLines {
 		nounAndVerb := strings.Fields(line)[:2]
-		if ownapi.MayRun(role, strings.Join(nounAndVerb, " ")) {
+		if api.MayRun(role, strings.Join(nounAndVerb, " ")) {
 			allowed = append(allowed, name)
 		}
 	}

@@ -27,5 +27,6 @@
 //
 // A new view is a file in page/views, with the fields that it needs in rows.go and in the allowlist. A new action gets
 // its command line in actions.go, and the roles that may run that command get its button. The whole page must stay
-// below 100 KB on the wire (go test ./cmd/internal/dashboard/server -run PageSize -v). The browser tests are in integration/monitoring.
+// below 100 KB on the wire (go test ./cmd/internal/dashboard/server -run PageSize -v). The browser tests are in
+// integration/monitoring.
 package server

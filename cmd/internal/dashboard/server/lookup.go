@@ -12,7 +12,7 @@ import (
 
 	"github.com/docker/docker/client"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -26,8 +26,8 @@ type answer struct {
 }
 
 // ownClient returns a read-only client for a manager's routes below /meshswarm/.
-func ownClient(commands Commands, manager *client.Client) ownapi.Client {
-	return ownapi.Client{Node: manager, Send: func(r *http.Request) (*http.Response, error) {
+func ownClient(commands Commands, manager *client.Client) api.Client {
+	return api.Client{Node: manager, Send: func(r *http.Request) (*http.Response, error) {
 		return commands.Get(r.Context(), manager, r.URL.RequestURI())
 	}}
 }
@@ -45,11 +45,11 @@ func (a answer) reduced(list allowlist.List) answer {
 }
 
 // ask sends a GET request, and returns the manager's answer or error, unfiltered.
-func ask(ctx context.Context, c ownapi.Client, path string) answer {
+func ask(ctx context.Context, c api.Client, path string) answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	value, err := ownapi.Get[json.RawMessage](ctx, c, path)
-	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
+	value, err := api.Get[json.RawMessage](ctx, c, path)
+	if refusal, ok := errors.AsType[*api.Error](err); ok {
 		return answer{failure: cmp.Or(refusal.Marked, reason.Public(refusal.Status))}
 	} else if err != nil {
 		return answer{failure: reason.FromError(err)}
@@ -62,12 +62,12 @@ var lookups = map[string]struct {
 	path string
 	list allowlist.List
 }{
-	"explain":  {ownapi.PathExplain, allowlist.Explanation},
-	"egress":   {ownapi.PathEgress, allowlist.Egress},
-	"service":  {ownapi.PathServiceStats, allowlist.ServiceHistory},
-	"node":     {ownapi.PathNodeStats, allowlist.NodeHistory},
-	"volumes":  {ownapi.PathVolumes, allowlist.Volumes},
-	"webhooks": {ownapi.PathWebhooks, allowlist.Webhook},
+	"explain":  {api.PathExplain, allowlist.Explanation},
+	"egress":   {api.PathEgress, allowlist.Egress},
+	"service":  {api.PathServiceStats, allowlist.ServiceHistory},
+	"node":     {api.PathNodeStats, allowlist.NodeHistory},
+	"volumes":  {api.PathVolumes, allowlist.Volumes},
+	"webhooks": {api.PathWebhooks, allowlist.Webhook},
 }
 
 // lookup serves one of the lookups, or a stack's deploys. A manager's error is passed on inside the answer.
@@ -84,9 +84,9 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	own := ownClient(s.cfg.Commands, s.watcher.manager())
-	path := ownapi.Path(what.path, id)
-	if what.path == ownapi.PathVolumes {
-		path = ownapi.Path(what.path, id, "size", "1")
+	path := api.Path(what.path, id)
+	if what.path == api.PathVolumes {
+		path = api.Path(what.path, id, "size", "1")
 	}
 	whole := ask(r.Context(), own, path)
 	_ = newSender(w).send(whole.reduced(what.list))
@@ -96,7 +96,7 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 func (s *Server) deploys(ctx context.Context, stack string) answer {
 	var rows bytes.Buffer
 	args := []string{"stack", "history", "--format=json", "--with-reasons", "--", stack}
-	ctx, marks := ownapi.CollectErrors(ctx)
+	ctx, marks := api.CollectErrors(ctx)
 	if err := s.cfg.Commands.Run(ctx, s.watcher.manager(), args, Streams{http.NoBody, &rows, io.Discard}); err != nil {
 		return answer{failure: marks.Message(err)}
 	}

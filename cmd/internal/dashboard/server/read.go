@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
@@ -39,22 +39,22 @@ const (
 
 // rights is the row that says what the user may do. The managers enforce it; the page only hides the rest.
 type rights struct {
-	ownapi.Rights
+	api.Rights
 	// Actions are those for which the page shows a button.
 	Actions []string
 }
 
 // reader reads the swarm from one manager.
 type reader struct {
-	own     ownapi.Client
+	own     api.Client
 	manager *client.Client
 	name    string // the manager's
-	rights  ownapi.Rights
+	rights  api.Rights
 	wasLive bool
 
 	index           string // of the store at the last reading
 	listed, counted time.Time
-	stats           ownapi.Stats
+	stats           api.Stats
 }
 
 // greet checks that the node is a manager, and reads its name and the user's rights.
@@ -89,9 +89,9 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	who := rights{allowlist.Copy(allowlist.Rights, r.rights), allowedActions(r.rights.Role)}
 	tables = snapshot{"rights": {"": encode(who)}}
 	if time.Since(r.counted) > statsAge {
-		stats := ask(ctx, r.own, ownapi.PathStats)
+		stats := ask(ctx, r.own, api.PathStats)
 		tables["stats"] = table{"": encode(stats.reduced(allowlist.Stats))}
-		r.stats, r.counted = ownapi.Stats{}, time.Now()
+		r.stats, r.counted = api.Stats{}, time.Now()
 		_ = json.Unmarshal(stats.Value, &r.stats) // without them, the problems are those of the lists
 	}
 	switch {
@@ -114,9 +114,9 @@ func (r *reader) storeIndex(ctx context.Context) (index, state string, err error
 	defer cancel()
 	index, err = r.own.Index(ctx)
 	switch {
-	case ownapi.StatusOf(err) == http.StatusServiceUnavailable:
+	case api.StatusOf(err) == http.StatusServiceUnavailable:
 		return "", leaderless, nil
-	case err != nil && ownapi.StatusOf(err) == 0:
+	case err != nil && api.StatusOf(err) == 0:
 		return "", "", err
 	}
 	return index, live, nil
@@ -131,7 +131,7 @@ type objects struct {
 	secrets  []swarm.Secret
 	configs  []swarm.Config
 	runs     map[string]state.Runs
-	stats    ownapi.Stats
+	stats    api.Stats
 	// scope is set for a deployer.
 	scope *state.Scope
 }
@@ -140,7 +140,7 @@ type objects struct {
 func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	ctx, marks := ownapi.CollectErrors(ctx)
+	ctx, marks := api.CollectErrors(ctx)
 	o := objects{scope: r.rights.Scope}
 	var g errgroup.Group
 	m := r.manager

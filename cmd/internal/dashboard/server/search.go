@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -51,7 +51,7 @@ func (s *Server) search(w http.ResponseWriter, r *http.Request) {
 }
 
 // searchLogs runs a query on a manager. After an error it still returns the lines received so far.
-func searchLogs(ctx context.Context, manager ownapi.Client, q logs.Query) (result found, err error) {
+func searchLogs(ctx context.Context, manager api.Client, q logs.Query) (result found, err error) {
 	q.Follow, q.Tail = false, new(maxFound+1)
 	stream, err := manager.Logs(ctx, q.Stack, q.Values())
 	if err != nil {

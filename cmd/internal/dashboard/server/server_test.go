@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/client"
 	"go.uber.org/goleak"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -35,7 +35,7 @@ func newManager(t *testing.T, name string) *fakeManager {
 	m := &fakeManager{asked: map[string]int{}, answers: map[string]any{
 		"/info":            json.RawMessage(`{"Name":"` + name + `","Swarm":{"ControlAvailable":true}}`),
 		"/meshswarm/index": http.StatusNoContent,
-		ownapi.PathSelf:    ownapi.Rights{Role: ownapi.RoleAdmin, Logs: true, Exec: true},
+		api.PathSelf:       api.Rights{Role: api.RoleAdmin, Logs: true, Exec: true},
 	}}
 	for _, list := range []string{"/nodes", "/services", "/tasks", "/networks", "/secrets", "/configs"} {
 		m.answers[list] = []string{}

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/swarm"
 
-	ownapi "github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -75,14 +75,14 @@ func TestRights(t *testing.T) {
 		scope   *state.Scope
 		actions string
 	}{
-		ownapi.RoleViewer: {},
-		ownapi.RoleDeployer: {&state.Scope{Stacks: []string{"shop-*"}}, "config.remove network.remove secret.remove " +
+		api.RoleViewer: {},
+		api.RoleDeployer: {&state.Scope{Stacks: []string{"shop-*"}}, "config.remove network.remove secret.remove " +
 			"service.remove service.restart service.rollback service.run service.scale service.update stack.deploy " +
 			"stack.remove stack.rollback stack.start stack.stop stack.undo-plan"},
 	} {
 		t.Run(role, func(t *testing.T) {
 			m := newManager(t, "one")
-			m.set("/meshswarm/access/self", ownapi.Rights{Name: "ci", Role: role, Scope: tt.scope})
+			m.set("/meshswarm/access/self", api.Rights{Name: "ci", Role: role, Scope: tt.scope})
 			own := swarm.Secret{ID: "own"}
 			own.Spec.Labels = map[string]string{stackLabel: "shop-1"}
 			m.set("/secrets", []swarm.Secret{own, {ID: "other"}})
@@ -100,7 +100,7 @@ func TestRights(t *testing.T) {
 			}
 		})
 	}
-	if got := allowedActions(ownapi.RoleAdmin); len(got) != len(commandLines)+1 {
+	if got := allowedActions(api.RoleAdmin); len(got) != len(commandLines)+1 {
 		t.Errorf("an admin gets only %v", got)
 	}
 }
@@ -130,7 +130,7 @@ func TestUnchangedStoreIsNotListed(t *testing.T) {
 func TestAnotherManager(t *testing.T) {
 	one, worker, two := newManager(t, "one"), newManager(t, "worker"), newManager(t, "two")
 	worker.set("/info", struct{}{})
-	two.set("/meshswarm/access/self", ownapi.Rights{Name: "ann", Role: "viewer"})
+	two.set("/meshswarm/access/self", api.Rights{Name: "ann", Role: "viewer"})
 	v := start(t, one, worker, two)
 	stream := v.stream()
 	until(t, stream, `"live"`, `"one"`)
@@ -207,8 +207,8 @@ func TestPageGetsNoValues(t *testing.T) {
 	})
 	m.set("/configs", []swarm.Config{{Spec: swarm.ConfigSpec{Annotations: named, Data: []byte(hidden)}}})
 	set := &state.VolumeSet{ID: "set", Users: []state.VolumeUser{{Before: hidden}}}
-	m.set(ownapi.PathStats, ownapi.Stats{VolumeSets: []*state.VolumeSet{set}})
-	m.set(ownapi.PathVolumes, map[string]any{"Volumes": []any{map[string]any{"Set": set, "Options": labels}}})
+	m.set(api.PathStats, api.Stats{VolumeSets: []*state.VolumeSet{set}})
+	m.set(api.PathVolumes, map[string]any{"Volumes": []any{map[string]any{"Set": set, "Options": labels}}})
 	v := start(t, m)
 	volumes, _ := io.ReadAll(v.do("GET", "/api/lookup/volumes", "").Body)
 	tables := until(t, v.stream(), `"live"`, `"PreviousImage":"web"`, "tasks: post_start failed: exit code 3")

@@ -1,6 +1,6 @@
 // Package landlock confines a process before the rest of the program is initialized, which it would not use.
 package landlock
 
-import confine "github.com/meshswarm/meshswarm/engine/landlock"
+import "github.com/meshswarm/meshswarm/engine/landlock"
 
-func init() { confine.Main() }
+func init() { landlock.Main() }

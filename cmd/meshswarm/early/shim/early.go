@@ -1,5 +1,5 @@
-// Package shim runs the processes beside containers before most of the program is initialized, as cmd/meshswarm/early/sandbox
-// does for sandboxes: one lives as long as each container.
+// Package shim runs the processes beside containers before most of the program is initialized, as
+// cmd/meshswarm/early/sandbox does for sandboxes: one lives as long as each container.
 package shim
 
 import (

@@ -4,8 +4,8 @@ package slim
 
 import "unsafe"
 
-// moduleData is the runtime's description of the program (moduledata). The runtime keeps this variable for those who link
-// to it, but not the places of its fields. After an update of Go, check them in runtime/symtab.go, and task in
+// moduleData is the runtime's description of the program (moduledata). The runtime keeps this variable for those who
+// link to it, but not the places of its fields. After an update of Go, check them in runtime/symtab.go, and task in
 // runtime/proc.go.
 //
 //go:linkname moduleData runtime.lastmoduledatap
