@@ -90,23 +90,23 @@ demo:
 	scripts/demo.sh
 
 check:
-	@scripts/test.sh check
+	@scripts/test/run.sh check
 
 test:
-	@scripts/test.sh test
+	@scripts/test/run.sh test
 
 stress:
-	@scripts/test.sh stress
+	@scripts/test/run.sh stress
 
 # The second half of .ci/run.
 test-ci:
-	@scripts/test.sh ci
+	@scripts/test/run.sh ci
 
 test-all:
-	@scripts/test.sh all
+	@scripts/test/run.sh all
 
 test-long:
-	@scripts/test.sh long
+	@scripts/test/run.sh long
 
 SIM ?= -agents 1000 -tasks 20000
 
@@ -134,32 +134,32 @@ audit:
 
 # Every change at every step, and steps back; the tests do a shorter round.
 upgrade: build
-	scripts/setup.sh && go run ./integration/internal/images/load && scripts/released.sh >/dev/null
+	scripts/setup.sh && go run ./integration/internal/images/load && scripts/release/build-last.sh >/dev/null
 	$(ON_DOCKER) CGO_ENABLED=0 go test ./integration/upgrade -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
 
 vm:
 	$(MAKE) dist ARCHS=amd64 LAPTOPS=
-	scripts/vm.sh
+	scripts/vm/run.sh
 
 vm-lsm:
 	$(MAKE) dist ARCHS=amd64 LAPTOPS=
-	LSM=apparmor scripts/vm.sh scripts/vm-apparmor-test.sh
-	LSM=selinux scripts/vm.sh scripts/vm-selinux-test.sh
+	LSM=apparmor scripts/vm/run.sh scripts/vm/apparmor.sh
+	LSM=selinux scripts/vm/run.sh scripts/vm/selinux.sh
 
 vm-nfs:
 	$(MAKE) dist ARCHS=amd64 LAPTOPS=
-	NFS=1 scripts/vm.sh scripts/vm-nfs-test.sh
+	NFS=1 scripts/vm/run.sh scripts/vm/nfs.sh
 
 vm-arm64:
 	$(MAKE) dist ARCHS=arm64 LAPTOPS=
-	scripts/vm-arm64.sh
+	scripts/vm/arm64.sh
 
 .PHONY: go-install
 go-install:
-	scripts/test-go-install.sh
+	scripts/test/go-install.sh
 
 bench: build
-	scripts/bench.sh $(BENCH)
+	scripts/bench/dataplane.sh $(BENCH)
 
 bench-sched:
 	go test -run - -bench Schedule -benchtime 3x ./sched
@@ -210,7 +210,7 @@ bench-overload: build
 
 # ONLY selects among empty, 10-services, 100-services and task. Only a whole run with the default windows is recorded.
 bench-idle: build
-	scripts/setup.sh && scripts/released.sh >/dev/null
+	scripts/setup.sh && scripts/release/build-last.sh >/dev/null
 	CGO_ENABLED=0 go test ./integration/nodes -run - -bench 'Idle/$(ONLY)' -benchtime 1x -timeout 0 -v -args \
 		$(if $(WINDOW),-window $(WINDOW)) $(if $(ONLY)$(WINDOW)$(BENCH),$(BENCH),-results docs/reference/measurements.md)
 

@@ -29,7 +29,7 @@ import (
 )
 
 // TestLayers runs images of shared layers in the machine's kernel. Root also tries an account with a range of IDs, if
-// scripts/rootless.sh has made one, and an account without.
+// scripts/test/account.sh has made one, and an account without.
 func TestLayers(t *testing.T) {
 	skiptest.Lab(t)
 	crun := skiptest.Program(t, "crun", "crun")

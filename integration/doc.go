@@ -13,5 +13,5 @@
 //	                            testdata/golden and testdata/released beside the code
 //	releaseddatatest, released  open the data directories of earlier releases
 //
-// scripts/plans has the stages of `make test` and of CI.
+// scripts/test/plans has the stages of `make test` and of CI.
 package integration

@@ -41,7 +41,7 @@
 // as a value. System calls get a pair of files, such as terminal_unix.go and terminal_windows.go in
 // cmd/internal/output.
 //
-// The build tag "laptop" produces the same binary on Linux. scripts/test-laptop.sh runs the scripts with it, and builds
+// The build tag "laptop" produces the same binary on Linux. scripts/test/laptop.sh runs the scripts with it, and builds
 // and vets darwin/arm64 and windows/amd64. In a script, prefix a line that needs a node's command with [!laptop], or
 // skip the rest with "[laptop] stop".
 //

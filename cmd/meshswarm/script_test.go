@@ -44,7 +44,7 @@ func scriptParams(t *testing.T, dir string) testscript.Params {
 		// UPDATE_SCRIPTS=1 go test rewrites the files that cmp compares with.
 		UpdateScripts:      os.Getenv("UPDATE_SCRIPTS") != "",
 		RequireUniqueNames: true,
-		// scripts/test-laptop.sh runs the scripts with the binary that has no node.
+		// scripts/test/laptop.sh runs the scripts with the binary that has no node.
 		Condition: func(name string) (bool, error) {
 			switch name {
 			case "laptop":

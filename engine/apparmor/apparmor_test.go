@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 )
 
-// What needs a kernel with AppArmor is in scripts/vm-apparmor-test.sh.
+// What needs a kernel with AppArmor is in scripts/vm/apparmor.sh.
 
 func TestIsUnconfined(t *testing.T) {
 	for label, want := range map[string]bool{

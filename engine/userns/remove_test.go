@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
-// scripts/vm-nfs-test.sh builds an image on real NFS.
+// scripts/vm/nfs.sh builds an image on real NFS.
 func TestWhenClosed(t *testing.T) {
 	for name, c := range map[string]struct {
 		path      string

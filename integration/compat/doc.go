@@ -5,6 +5,6 @@
 // The scenario is testdata/everyday.txtar, which explains its format. A change that users gain from is listed in
 // testdata/accepted.txt, with its upgrade step.
 //
-// The tests need the program of scripts/released.sh and the images of `make images`. Each node runs its built-in
-// engine.
+// The tests need the program of scripts/release/build-last.sh and the images of `make images`. Each node runs its
+// built-in engine.
 package compat

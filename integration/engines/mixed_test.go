@@ -18,7 +18,7 @@ import (
 func TestMixedSwarm(t *testing.T) {
 	skiptest.NotInCI(t)
 	if os.Getuid() == 0 {
-		skiptest.Elsewhere(t, "scripts/test-rootless.sh runs this test with an unprivileged account")
+		skiptest.Elsewhere(t, "scripts/test/rootless.sh runs this test with an unprivileged account")
 	}
 	lab.Installed(t, "podman", "--version")
 	podman, docker := startPodman(t), lab.EngineHost(t)

@@ -101,8 +101,8 @@ func TestRuntimeChanges(t *testing.T) {
 	n.await(t, "db", "gvisor clean native clean gvisor")
 }
 
-// TestMachineShutsDown: containers stop with the machine and with `down`, and not with the node alone. scripts/vm.sh
-// shows the same with a real systemd.
+// TestMachineShutsDown: containers stop with the machine and with `down`, and not with the node alone.
+// scripts/vm/run.sh shows the same with a real systemd.
 func TestMachineShutsDown(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)

@@ -5,8 +5,8 @@
 // is the short form. The other tests deploy the project in testdata/shop, with real Postfix, PostgreSQL, nginx,
 // Node.js, oauth2-proxy and Prometheus: on this program, and on the last release, which they then upgrade.
 //
-// The tests need root, nft and oauth2-proxy (scripts/tools.sh), the last release (scripts/released.sh), and the files
-// of these images. The nodes use their built-in engines.
+// The tests need root, nft and oauth2-proxy (scripts/tools.sh), the last release (scripts/release/build-last.sh), and
+// the files of these images. The nodes use their built-in engines.
 //
 //	go run ./integration/internal/images/load -make meshswarm-example/{shell,nginx,postgres,prometheus,servers}:1
 //	go test ./integration/guards -run . -timeout 0 -v

@@ -8,7 +8,7 @@ import (
 )
 
 // TestSharedHome has two clones of an image with one home directory. Its file system does not show that it is shared,
-// as on a file server. scripts/vm-nfs-test.sh has real NFS, and systemd.
+// as on a file server. scripts/vm/nfs.sh has real NFS, and systemd.
 func TestSharedHome(t *testing.T) {
 	skiptest.NotInCI(t)
 	s := newHosts(t, 2)

@@ -14,7 +14,7 @@
 //   - Indented blocks do not run.
 //
 // TestTrixieQuickStart follows the README again, on servers with Debian 13, systemd, and Docker or Podman. It needs
-// scripts/trixie.sh.
+// scripts/test/trixie.sh.
 //
 // The machines have no internet, so this differs from what a reader does:
 //

@@ -17,7 +17,7 @@ import (
 
 const archiverAddr = "127.0.0.69"
 
-// archiver is a manager of the swarm that scripts/released-archiver.sh has left.
+// archiver is a manager of the swarm that scripts/release/record-archiver.sh has left.
 type archiver struct {
 	*node
 	// ci sends its commands with the deployer's access file.

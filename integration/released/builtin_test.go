@@ -28,7 +28,7 @@ import (
 func TestMain(m *testing.M) { lab.Main(m) }
 
 // TestReleasedBuiltin: a node with the built-in engine comes back from the directory that a release has left while its
-// containers ran. scripts/released-builtin.sh shows what is in it.
+// containers ran. scripts/release/record-builtin.sh shows what is in it.
 func TestReleasedBuiltin(t *testing.T) {
 	skiptest.Program(t, "docker", "docker-cli")
 	needEngine(t)

@@ -28,7 +28,7 @@ const (
 	allowedPort = "18091"
 )
 
-// crashed is a manager of the swarm that scripts/released-crashed.sh has left.
+// crashed is a manager of the swarm that scripts/release/record-crashed.sh has left.
 type crashed struct {
 	*node
 	// previews sends its commands with the access file of the confined deployer.

@@ -28,7 +28,7 @@ const (
 	historyFormat = "{{.Number}} {{.User}} {{.Outcome}} {{.Images}}"
 )
 
-// deployer is a manager of the swarm that scripts/released-deployer.sh has left.
+// deployer is a manager of the swarm that scripts/release/record-deployer.sh has left.
 type deployer struct {
 	*node
 	external releaseddatatest.External

@@ -1,7 +1,7 @@
 // Package released starts this program on the data directories of released versions, and uses what is in them. The
 // packages that own the files compare them field by field (releaseddata_test.go in each).
 //
-// scripts/released-data.sh writes those of the last release, with what is in testdata here:
+// scripts/release/record.sh writes those of the last release, with what is in testdata here:
 //
 //	released    a program that is built within a release's sources, and prints what that release reads
 //	COMMIT      what that program needs of the last release's unexported names, and servers for the swarm

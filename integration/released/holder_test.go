@@ -25,7 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// holder is the manager that scripts/released-holder.sh has left, with the servers that it talks to.
+// holder is the manager that scripts/release/record-holder.sh has left, with the servers that it talks to.
 type holder struct {
 	*node
 	external releaseddatatest.External

@@ -8,7 +8,7 @@
 // Docker and Podman, give a task a stand-in GPU, reboot a node on Podman, and run the command for Windows with its
 // Wine:
 //
-//	make engine && scripts/trixie.sh && go test ./integration/systemd -run Trixie -timeout 0 -v
+//	make engine && scripts/test/trixie.sh && go test ./integration/systemd -run Trixie -timeout 0 -v
 //
 // With MESHSWARM_TEST_ONCE=1, only the first scenario runs.
 package systemd

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// scripts/vm-nfs-test.sh has a real quota.
+// scripts/vm/nfs.sh has a real quota.
 func TestQuotaLimits(t *testing.T) {
 	type room struct{ blocks, free, inodes, freeInodes uint64 }
 	whole := room{1000, 500, 100, 50}

@@ -9,5 +9,5 @@
 //	SHA256SUMS, its .sig      the checksums of all these, signed with an SSH key if one is given
 //
 // It publishes nothing. It is a module of its own, so that the program does not depend on what packages need.
-// scripts/test-dist.sh installs the result on a clean system.
+// scripts/test/dist.sh installs the result on a clean system.
 package main

@@ -17,6 +17,7 @@
 //   - releases_test.go: what is recorded of releases is complete, and the tree's version is above theirs;
 //   - architecture_test.go: ARCHITECTURE.md names the dependencies that exist;
 //   - documents_test.go: the paths, links and anchors in all documents exist;
+//   - scripts_test.go: so do the paths in scripts, workflows and the Makefile, and the scripts that Go files name;
 //   - messages_test.go: the messages that docs/troubleshooting.md quotes are in the source;
 //   - threats_test.go: the tests that docs/contributing/defenses.md names exist.
 //

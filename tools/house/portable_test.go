@@ -50,7 +50,7 @@ func TestCommandsNeedNoLinux(t *testing.T) {
 }
 
 // TestLaptopHasNoNode: the binaries for other systems link nothing of a node, and their files name only what package
-// syscall has there. scripts/test-laptop.sh compiles them, which takes minutes.
+// syscall has there. scripts/test/laptop.sh compiles them, which takes minutes.
 func TestLaptopHasNoNode(t *testing.T) {
 	ofNode := regexp.MustCompile(`^(gvisor\.dev/|github\.com/hashicorp/raft|golang\.zx2c4\.com/|` +
 		regexp.QuoteMeta(module) + `/(agent|raft|mesh|netstack|engine|cmd/internal/local)$)`)

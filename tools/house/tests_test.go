@@ -131,19 +131,19 @@ func notInstalled(all []source, script []byte) (names []string) {
 // TestFuzzTargetsExist: CI does not run the fuzzing stage of `make test-all`, so it would not notice a target that has
 // moved.
 func TestFuzzTargetsExist(t *testing.T) {
-	script, err := os.ReadFile(root + "/scripts/plans/all.sh")
+	script, err := os.ReadFile(root + "/scripts/test/plans/all.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
 	targets := regexp.MustCompile(`([\w/]+):(Fuzz\w+)`).FindAllStringSubmatch(string(script), -1)
 	if len(targets) == 0 {
-		t.Fatal("scripts/plans/all.sh lists no fuzz target")
+		t.Fatal("scripts/test/plans/all.sh lists no fuzz target")
 	}
 	for _, target := range targets {
 		dir, name := target[1], target[2]
 		declares := func(s source) bool { return s.dir() == dir && bytes.Contains(s.text, []byte("func "+name+"(")) }
 		if !slices.ContainsFunc(sources(t), declares) {
-			t.Errorf("scripts/plans/all.sh fuzzes %s, which is not in %s", name, dir)
+			t.Errorf("scripts/test/plans/all.sh fuzzes %s, which is not in %s", name, dir)
 		}
 	}
 }

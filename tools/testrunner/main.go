@@ -1,4 +1,4 @@
-// Command testrunner keeps the results of the stages of scripts/test.sh, and reports them all at the end.
+// Command testrunner keeps the results of the stages of scripts/test/run.sh, and reports them all at the end.
 //
 //	runner record DIR STAGE   reads the output of a stage; prints a line for each package and each failure
 //	runner resume DIR         begins a run; of an earlier run's results, it keeps those of the passed stages

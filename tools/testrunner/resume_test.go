@@ -33,15 +33,15 @@ type checkout struct {
 func newCheckout(t *testing.T) checkout {
 	t.Helper()
 	c := checkout{t, t.TempDir()}
-	c.shell(`mkdir -p scripts/plans tools integration/area
-		cp "$SOURCE"/../../scripts/{test,stages}.sh scripts
+	c.shell(`mkdir -p scripts/test/plans tools integration/area
+		cp "$SOURCE"/../../scripts/test/{run,stages}.sh scripts/test
 		cp "$SOURCE"/testdata/{lacking,having}.txt .
-		echo "$PLAN" >scripts/plans/all.sh
+		echo "$PLAN" >scripts/test/plans/all.sh
 		echo lab.Main >integration/area/main_test.go
 		echo bin >.gitignore
 		# Instead of building the runner, this go command links to the test's own program.
 		printf '#!/bin/sh\nmkdir -p "${3%%/*}" && ln -sf "$AS_RUNNER" "$3"\n' >tools/go
-		chmod +x tools/go scripts/test.sh`)
+		chmod +x tools/go scripts/test/run.sh`)
 	return c
 }
 
@@ -83,7 +83,7 @@ type call struct {
 
 func (c checkout) check(want call) {
 	c.t.Helper()
-	script := want.before + "\nrm -f bin/test/all/ran; exec scripts/test.sh all"
+	script := want.before + "\nrm -f bin/test/all/ran; exec scripts/test/run.sh all"
 	out, err := c.command(script, want.env...).CombinedOutput()
 	if (err != nil) != want.fails {
 		c.t.Fatalf("the run with %q ends with %v:\n%s", want.env, err, out)

@@ -29,7 +29,7 @@ const (
 	skip = "skip"
 )
 
-// stage is the recorded result of one stage of scripts/test.sh.
+// stage is the recorded result of one stage of scripts/test/run.sh.
 type stage struct {
 	Name  string
 	Began time.Time
@@ -42,7 +42,7 @@ type stage struct {
 	Warnings []string
 	// CPU is the processor time of each package's tests in seconds, without what Docker used for them.
 	CPU map[string]float64
-	// Commit is what the stage has tested (scripts/stages.sh). It is empty without git.
+	// Commit is what the stage has tested (scripts/test/stages.sh). It is empty without git.
 	Commit string
 	// Prepares is set if the stage makes what later ones need, and Reused if its result is from an earlier run.
 	Prepares, Reused bool

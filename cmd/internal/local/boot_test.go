@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestBootRefusals has what the real cron and systemd of scripts/test-dist.sh and scripts/vm.sh do not refuse.
+// TestBootRefusals has what the real cron and systemd of scripts/test/dist.sh and scripts/vm/run.sh do not refuse.
 func TestBootRefusals(t *testing.T) {
 	const table = `[ "$1" = -l ] && printf mine || cat >"$0.new"`
 	podman := fmt.Sprintf("unix:///run/user/%d/podman/podman.sock", os.Getuid())

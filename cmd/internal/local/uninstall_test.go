@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 )
 
-// scripts/test-dist.sh removes real nodes.
+// scripts/test/dist.sh removes real nodes.
 func TestStoppedManagerIsNeeded(t *testing.T) {
 	for member, want := range map[agent.LastMembership]string{
 		{}:                                     "<nil>",

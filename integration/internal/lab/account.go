@@ -11,7 +11,7 @@ import (
 )
 
 // plainAccount is a user ID without a name, groups or a range of subordinate IDs. It differs from the account that
-// scripts/test-rootless.sh uses.
+// scripts/test/rootless.sh uses.
 const plainAccount = 23457
 
 // NewAccountNode is like NewSoleNode, but the node runs under an account without privileges and without a range of user

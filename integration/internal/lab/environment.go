@@ -111,6 +111,6 @@ func AsRoot(t testing.TB, what string) {
 func OnlyOnce(t testing.TB) {
 	t.Helper()
 	if os.Getenv(envRootlessFollows) != "" && !skiptest.Thorough() {
-		skiptest.Elsewhere(t, "scripts/test-rootless.sh runs this test with an unprivileged account")
+		skiptest.Elsewhere(t, "scripts/test/rootless.sh runs this test with an unprivileged account")
 	}
 }

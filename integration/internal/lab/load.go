@@ -20,8 +20,8 @@ import (
 )
 
 // Offered returns the total load through the VIP and the ports, in requests per second. The full load takes two
-// processors, so its test must be listed as `alone` in scripts/test.sh. With -short the load is lower, to leave room
-// for other labs.
+// processors, so its test must be listed as `alone` in scripts/test/run.sh. With -short the load is lower, to leave
+// room for other labs.
 func Offered() int {
 	if testing.Short() {
 		return shortLoad

@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
-// trixieDir is where scripts/trixie.sh installs Debian 13.
+// trixieDir is where scripts/test/trixie.sh installs Debian 13.
 const trixieDir = "bin/_trixie"
 
 // TrixieEngine is a container engine of Debian 13.
@@ -86,7 +86,7 @@ ln -s ../network.service etc/systemd/system/multi-user.target.wants
 func (s *Hosts) AddTrixieHost(t testing.TB, name string, number int, engine TrixieEngine) *SystemdHost {
 	t.Helper()
 	if _, err := os.Stat(filepath.Join(trixieDir, "made-by")); err != nil {
-		skiptest.Lacks(t, "no Debian 13 (scripts/trixie.sh installs it): %v", err)
+		skiptest.Lacks(t, "no Debian 13 (scripts/test/trixie.sh installs it): %v", err)
 	}
 	system, err := filepath.Abs(filepath.Join(trixieDir, "root"))
 	if err != nil {

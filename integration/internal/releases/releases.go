@@ -1,5 +1,5 @@
-// Package releases gives tests the program of the last release, which scripts/released.sh builds. Of earlier releases
-// they read only the recorded data. Package releasedtest lists the releases.
+// Package releases gives tests the program of the last release, which scripts/release/build-last.sh builds. Of earlier
+// releases they read only the recorded data. Package releasedtest lists the releases.
 package releases
 
 import (
@@ -21,7 +21,7 @@ func Last(t testing.TB) string {
 		_, err = os.Stat(path)
 	}
 	if err != nil {
-		skiptest.Lacks(t, "no program of %s (scripts/released.sh builds it): %v", commit, err)
+		skiptest.Lacks(t, "no program of %s (scripts/release/build-last.sh builds it): %v", commit, err)
 	}
 	return path
 }

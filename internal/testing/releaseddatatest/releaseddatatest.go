@@ -1,5 +1,5 @@
 // Package releaseddatatest gives tests the data directories of released versions, and what those versions read in them.
-// Both are in integration/testdata/released, made by scripts/released-data.sh. If a later version reads something else
+// Both are in integration/testdata/released, made by scripts/release/record.sh. If a later version reads something else
 // in such a directory, an upgrade breaks a node.
 //
 // Each release has the directories manager, worker and locked. Since 0.2 there is also builtin: a manager with the

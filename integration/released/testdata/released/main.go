@@ -1,4 +1,4 @@
-// Command released is built within the sources of a released version (scripts/released-data.sh).
+// Command released is built within the sources of a released version (scripts/release/record.sh).
 //
 //	released read DATA-DIR OUT [UNLOCK-KEY]     what that version reads in a stopped node's directory: OUT.*.jsonl
 //	released engine SOCKET                      more lines for OUT.node.jsonl, from a running node's engine

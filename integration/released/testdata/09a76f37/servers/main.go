@@ -1,5 +1,5 @@
-// Command servers runs an ACME server, a DNS provider and a webhook receiver for scripts/released-holder.sh and
-// scripts/released-deployer.sh, until it is killed. It writes the provider's token to TOKEN-FILE.
+// Command servers runs an ACME server, a DNS provider and a webhook receiver for scripts/release/record-holder.sh and
+// scripts/release/record-deployer.sh, until it is killed. It writes the provider's token to TOKEN-FILE.
 //
 //	servers CERTIFICATE KEY TOKEN-FILE
 package main
