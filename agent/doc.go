@@ -28,7 +28,6 @@
 //	  identity.go           the certificate and its role; identity_renewal.go: its renewal
 //	  task_proxy.go         managers reach this node and its tasks; peer_probe.go: which nodes it reaches
 //	  container_attach.go   docker run --network
-//	  images.go             images on two nodes, registry logins, which images are needed
 //	  stats.go              what the node measures; site_keys.go: the certificates of sites
 //	A manager
 //	  manager_jobs.go       collects metrics, sends notifications, keeps backups; authority.go: the swarm's CA

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager"
@@ -15,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/notify"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
+	"github.com/meshswarm/meshswarm/agent/node/imageupkeep"
 	"github.com/meshswarm/meshswarm/agent/node/stats"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
@@ -31,7 +33,7 @@ type managerJobs struct {
 	cluster  func() *manager.Cluster // nil while no manager runs
 	sampler  *stats.Sampler
 	nodes    meshDialer
-	images   *imageUpkeep
+	images   *imageupkeep.Upkeep
 	notifier notify.Notifier // without its Cluster
 	backup   keeper.Writer
 	verifier *keeper.Verifier
@@ -72,7 +74,7 @@ func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	running.Go(func() { c.Run(ctx) })
-	running.Go(func() { j.images.prefetchImages(ctx, cluster.Store()) })
+	running.Go(func() { j.images.PrefetchImages(ctx, cluster.Store()) })
 	notifier := j.notifier
 	notifier.Cluster = cluster
 	running.Go(func() { notifier.Run(ctx) })
@@ -106,4 +108,17 @@ func (j *managerJobs) stats() apiserver.StatsSource {
 		return withImages{c, j.images}
 	}
 	return nil
+}
+
+// withImages adds the problems with images to a manager's metrics.
+type withImages struct {
+	apiserver.StatsSource
+	images *imageupkeep.Upkeep
+}
+
+// Stats implements apiserver.StatsSource.
+func (w withImages) Stats() api.Stats {
+	s := w.StatsSource.Stats()
+	w.images.AddProblems(&s)
+	return s
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
+	"github.com/meshswarm/meshswarm/agent/node/imageupkeep"
 	"github.com/meshswarm/meshswarm/agent/node/leave"
 	"github.com/meshswarm/meshswarm/agent/node/orphans"
 	"github.com/meshswarm/meshswarm/agent/node/stats"
@@ -76,7 +77,7 @@ type membership struct {
 
 	// Tasks and volumes: membership_worker.go, membership_volumes.go.
 	images         *imagecopy.Exchange
-	imageUpkeep    *imageUpkeep
+	imageUpkeep    *imageupkeep.Upkeep
 	space          *diskspace.Keeper
 	clusterVolumes *csi.Node
 	executor       *executor.Executor

@@ -46,7 +46,7 @@ func (m *membership) newVerifier() *keeper.Verifier {
 			dial := func(ctx context.Context) (net.Conn, error) { return m.nodes.DialNode(ctx, node) }
 			return scratch.Send(ctx, dial, d, fill)
 		},
-		ImageGaps: m.imageUpkeep.backupGaps,
+		ImageGaps: m.imageUpkeep.BackupGaps,
 		Logger:    m.settings.Logger.With("component", "backups"),
 	}
 }

@@ -27,7 +27,7 @@ func (m *membership) newSpaceKeeper() *diskspace.Keeper {
 		Images:            m.images,
 		Engine:            m.engine,
 		Builtin:           m.builtin != nil,
-		HasBuilt:          func() bool { return m.imageUpkeep.hasBuilt() },
+		HasBuilt:          func() bool { return m.imageUpkeep.HasBuilt() },
 		SandboxRepository: executor.SandboxRepository,
 		ShrinkCache:       shrink,
 		CacheDisks:        func() []api.Disk { return facts.DescribeDisks(cacheDir) },

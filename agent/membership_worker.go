@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/node/imageupkeep"
 	"github.com/meshswarm/meshswarm/agent/node/orphans"
 	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
@@ -163,34 +164,45 @@ func (m *membership) newImageExchange() (*imagecopy.Exchange, error) {
 		Listen:   meshport.Listener(m.plane.Stack, meshport.Images),
 		Dial:     m.plane.Stack.DialPeer,
 		Peers:    func() []imagecopy.Peer { return imagePeers(m.assignments.Get(), m.nodeID) },
-		Runs:     func(nodeID, name string) bool { return m.imageUpkeep.runsImage(nodeID, name) },
-		Recorded: func(name string) *state.Image { return m.imageUpkeep.recorded(name) },
+		Runs:     func(nodeID, name string) bool { return m.imageUpkeep.RunsImage(nodeID, name) },
+		Recorded: func(name string) *state.Image { return m.imageUpkeep.Recorded(name) },
 		DownNode: func(nodeID string) (name string, isDown bool) {
 			n := m.assignments.Get().Nodes[nodeID]
 			return n.Hostname, n.Down
 		},
 		OffSite: func(ctx context.Context, id string) (*snapshot.ImageReader, error) {
-			return m.imageUpkeep.openOffSite(ctx, id)
+			return m.imageUpkeep.OpenOffSite(ctx, id)
 		},
-		BackupID: func(name string) string { return m.imageUpkeep.backupID(name) },
-		Needs:    func(keys []string) (needed, known bool) { return m.imageUpkeep.needsImage(keys) },
+		BackupID: func(name string) string { return m.imageUpkeep.BackupID(name) },
+		Needs:    func(keys []string) (needed, known bool) { return m.imageUpkeep.NeedsImage(keys) },
 		Fetched:  fetched,
 		Logger:   m.settings.Logger,
 		Registry: m.settings.Registry,
 	})
 }
 
-func (m *membership) newImageUpkeep() *imageUpkeep {
-	logins := &imagecopy.Logins{Exchange: m.images}
-	return &imageUpkeep{
-		nodeID:      m.nodeID,
-		executor:    m.executor,
-		exchange:    m.images,
-		twoNodes:    &imagecopy.SecondNodes{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
-		logins:      logins,
-		unpublished: &imagecopy.Unpublished{Exchange: m.images, HidesOrigin: m.executor.HidesOrigin},
-		askRegistry: m.askRegistry,
-		cluster:     m.supervisor.Cluster,
-		log:         m.settings.Logger,
+// imagePeers returns the other nodes that are up, and so can be asked for an image.
+func imagePeers(a state.Assignments, self string) []imagecopy.Peer {
+	var out []imagecopy.Peer
+	for id, n := range a.Nodes {
+		if id != self && !n.Down && n.Mesh.Addr.IsValid() {
+			out = append(out, imagecopy.Peer{
+				ID: id, Hostname: n.Hostname, Addr: n.Mesh.Addr, Manager: n.ControlAddr != "",
+			})
+		}
 	}
+	return out
+}
+
+func (m *membership) newImageUpkeep() *imageupkeep.Upkeep {
+	return imageupkeep.New(imageupkeep.Config{
+		NodeID:   m.nodeID,
+		Executor: m.executor,
+		Exchange: m.images,
+		AskRegistry: func(ctx context.Context, name, auth string) error {
+			_, err := m.askRegistry(ctx, name, auth)
+			return err
+		},
+		Cluster: m.supervisor.Cluster,
+	})
 }

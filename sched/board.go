@@ -197,7 +197,7 @@ func (b *board) set(o state.Object) {
 			r.defaultLog(b.logDriver())
 			r.followBinds(s.service, b.allNodes)
 			s.revisions[o.SpecVersion] = r
-			r.data = b.data.AddSpec(o, r.constraints.match)
+			r.data = b.data.AddSpec(o, r.constraints.Match)
 			b.touch(o.ServiceID)
 		}
 	case *state.ClusterVolume:

@@ -64,7 +64,7 @@
 //
 //	go test ./sched -run TestScenarios -update
 //
-// Overlap, CheckConstraints and CheckPreferences validate specs for the API, Explain explains decisions, and UpToDate
+// Overlap and CheckPreferences validate specs for the API, Explain explains decisions, and UpToDate
 // determines which tasks an update does not replace. Package sched/assign computes what each node is told, and
 // sched/volumeset decides about replicated volumes.
 //

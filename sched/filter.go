@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -81,11 +82,11 @@ var pipeline = [filters]filter{
 	},
 	engineFilter(),
 	{
-		name: "constraints", asks: func(r *revisionInfo) bool { return r.constraints.any() },
-		fits: func(j *filterRun, n *nodeInfo) bool { return j.r.constraints.match(n.node) },
+		name: "constraints", asks: func(r *revisionInfo) bool { return r.constraints.Len() > 0 },
+		fits: func(j *filterRun, n *nodeInfo) bool { return j.r.constraints.Match(n.node) },
 		text: on("scheduling constraints not satisfied"), reasons: constraintReasons,
 		why: func(j *filterRun, n *nodeInfo) reason.Message {
-			return reason.Private(j.r.constraints.broken(n.node))
+			return reason.Private(j.r.constraints.Broken(n.node))
 		},
 	},
 	{
@@ -213,7 +214,7 @@ func (r *revisionInfo) selectFilters() {
 		}
 	}
 	slices.Sort(ports)
-	r.class = fmt.Sprintf("%q %q %q %q %q %q %t %d", r.constraints.texts(), r.platforms, r.volumeDrivers, r.logDriver,
+	r.class = fmt.Sprintf("%q %q %q %q %q %q %t %d", r.constraints.Texts(), r.platforms, r.volumeDrivers, r.logDriver,
 		r.limits, r.gaps, r.gVisor, ports[:min(1, len(ports))])
 	r.class += r.bindRule.class()
 	r.ask = fmt.Sprintf("%s %d %d %v %v", r.class, r.cpu, r.memory, r.generic, r.hostRanges)
@@ -352,15 +353,15 @@ func (i *revisionInfo) platformFits(n *state.Node) bool {
 	has := n.Description.Platform
 	offers := func(architecture string) bool {
 		return slices.ContainsFunc(i.platforms, func(p swarm.Platform) bool {
-			archFits := p.Architecture == "" || arch(p.Architecture) == architecture
+			archFits := p.Architecture == "" || constraint.Arch(p.Architecture) == architecture
 			osFits := p.OS == "" || strings.EqualFold(p.OS, has.OS)
 			return archFits && osFits
 		})
 	}
-	if len(i.platforms) == 0 || offers(arch(has.Architecture)) {
+	if len(i.platforms) == 0 || offers(constraint.Arch(has.Architecture)) {
 		return true
 	}
-	narrow, known := map[string]string{"amd64": "386", "arm64": "arm"}[arch(has.Architecture)]
+	narrow, known := map[string]string{"amd64": "386", "arm64": "arm"}[constraint.Arch(has.Architecture)]
 	if !known || !offers(narrow) {
 		return false
 	}
@@ -371,18 +372,6 @@ func (i *revisionInfo) platformFits(n *state.Node) bool {
 func whyNoPlatform(j *filterRun, n *nodeInfo) reason.Message {
 	has := n.node.Description.Platform
 	return reason.Sprintf("is %s/%s, the image is for %s", has.OS, has.Architecture, platforms(j.r))
-}
-
-// arch returns the same spelling for both names of an architecture, that of uname and that of Go.
-func arch(a string) string {
-	a = strings.ToLower(a)
-	switch a {
-	case "x86_64":
-		return "amd64"
-	case "aarch64":
-		return "arm64"
-	}
-	return a
 }
 
 // portsAllowed reports whether a node's agent may open all of a revision's host-mode ports, which may be privileged.

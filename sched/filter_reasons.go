@@ -140,12 +140,9 @@ var limitReasons = &filterReasons{
 }
 
 var constraintReasons = &filterReasons{
-	parts: func(r *revisionInfo) []reason.Message { return markEach(reason.Private, r.constraints.texts()...) },
+	parts: func(r *revisionInfo) []reason.Message { return markEach(reason.Private, r.constraints.Texts()...) },
 	lacks: func(j *filterRun, n *nodeInfo) uint64 {
-		cs := &j.r.constraints
-		return mask(len(cs.invalid)+len(cs.all), func(i int) bool {
-			return i < len(cs.invalid) || !cs.all[i-len(cs.invalid)].match(n.node)
-		})
+		return mask(j.r.constraints.Len(), func(i int) bool { return !j.r.constraints.Holds(i, n.node) })
 	},
 }
 

@@ -66,7 +66,7 @@ func drawStage(r *rapid.T) *stage {
 		for _, label := range []string{"zone", "rack"} {
 			if draw("prefer", 0, 2) == 0 {
 				p.Preferences = append(p.Preferences,
-					swarm.PlacementPreference{Spread: &swarm.SpreadOver{SpreadDescriptor: nodeLabels + label}})
+					swarm.PlacementPreference{Spread: &swarm.SpreadOver{SpreadDescriptor: "node.labels." + label}})
 			}
 		}
 		if draw("constrained", 0, 3) == 0 {
@@ -247,7 +247,7 @@ func TestSpreadPreferences(t *testing.T) {
 		st := &stage{}
 		var keys []string
 		for _, label := range []string{"zone", "rack"}[:rapid.IntRange(0, 2).Draw(r, "levels")] {
-			keys = append(keys, nodeLabels+label)
+			keys = append(keys, "node.labels."+label)
 		}
 		for i := range rapid.IntRange(1, 9).Draw(r, "nodes") {
 			n := &state.Node{ID: fmt.Sprintf("n%d", i), Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
@@ -294,7 +294,7 @@ func evenTree(r *rapid.T, b *board, keys []string, nodes []*nodeInfo) {
 	for _, n := range nodes {
 		value := n.id
 		if len(keys) > 0 {
-			value = n.node.Spec.Labels[keys[0][len(nodeLabels):]]
+			value = n.node.Spec.Labels[keys[0][len("node.labels."):]]
 		}
 		groups[value] = append(groups[value], n)
 	}

@@ -89,7 +89,7 @@ func checkPlacement(r *rapid.T, w *world) {
 		switch {
 		case t.NodeID != "":
 			n := b.nodes[t.NodeID]
-			if !ready(n.node) || !t.rev.constraints.match(n.node) ||
+			if !ready(n.node) || !t.rev.constraints.Match(n.node) ||
 				(t.rev.maxReplicas > 0 && uint64(n.by[t.ServiceID]) > t.rev.maxReplicas) {
 				r.Fatalf("task %s must not be on node %s", t.ID, t.NodeID)
 			}

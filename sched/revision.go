@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
@@ -30,7 +31,7 @@ type revisionInfo struct {
 	mounts         []mount.Mount              // those that are cluster volumes
 	clusterVolumes *clusterVolumes            // the board's cluster volumes
 	logDriver      string                     // the swarm's default if the spec has none
-	constraints    constraints
+	constraints    constraint.List
 	bindRule       bindRule
 	spread         []string // keys of labels, outermost first
 	platforms      []swarm.Platform
@@ -72,7 +73,7 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 		i.foldHostPorts()
 	}
 	if p := r.Spec.Placement; p != nil {
-		i.constraints = parseConstraints(p.Constraints)
+		i.constraints = constraint.Parse(p.Constraints)
 		i.platforms = p.Platforms
 		i.maxReplicas = p.MaxReplicas
 		i.spread = spreadKeys(p.Preferences)
@@ -169,5 +170,5 @@ func ingressPort(p swarm.PortConfig) (portKey, bool) {
 
 // placeable reports whether a node satisfies the constraints and has a suitable platform.
 func (i *revisionInfo) placeable(n *state.Node) bool {
-	return i.constraints.match(n) && i.platformFits(n)
+	return i.constraints.Match(n) && i.platformFits(n)
 }

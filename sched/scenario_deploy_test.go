@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // deployCommand has the commands of scenarios for readiness, hooks and one-off commands.
@@ -50,7 +51,7 @@ func (s *scenario) deployCommand(f []string) (printed string) {
 		var o state.Observed
 		for _, text := range f[2:] {
 			at, failure, _ := strings.Cut(text, "=")
-			site, _ := state.ParseSite(at)
+			site, _ := sitespec.ParseSite(at)
 			o.Listens = append(o.Listens, site.Port)
 			o.Probes = append(o.Probes, state.ProbeResult{Route: site.Route(), Port: site.Port, Failure: failure})
 		}

@@ -286,7 +286,7 @@ const maxRefusal = 2 << 10
 // addresses, because the task may wait for a long time, and others can use them.
 func (s *scheduler) refuse(t *state.Task, why reason.Message) {
 	if len(why.String()) > maxRefusal {
-		why = why.Clipped(state.Clip(why.String(), maxRefusal))
+		why = why.Clipped(reason.Clip(why.String(), maxRefusal))
 	}
 	if t.Status.Err == why.String() && len(t.Networks) == 0 {
 		return

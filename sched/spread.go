@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/sched/constraint"
 )
 
 // CheckPreferences returns an error if a spec's placement preferences are invalid. Those that Swarm would silently
@@ -14,7 +16,7 @@ func CheckPreferences(prefs []swarm.PlacementPreference) error {
 		if p.Spread == nil {
 			return errors.New("unknown placement preference: only spread is supported")
 		}
-		if !spreadable(p.Spread.SpreadDescriptor) {
+		if !constraint.IsLabel(p.Spread.SpreadDescriptor) {
 			return fmt.Errorf("placement preference %q is unknown: tasks can be spread over node.labels.NAME or "+
 				"engine.labels.NAME", p.Spread.SpreadDescriptor)
 		}
@@ -22,19 +24,12 @@ func CheckPreferences(prefs []swarm.PlacementPreference) error {
 	return nil
 }
 
-// spreadable reports whether tasks can be spread over the values of a descriptor.
-func spreadable(descriptor string) bool {
-	_, node := cutFold(descriptor, nodeLabels)
-	_, engine := cutFold(descriptor, engineLabels)
-	return node || engine
-}
-
 // spreadKeys returns the labels that tasks are spread over, outermost first. Other descriptors are ignored, as in
 // Swarm.
 func spreadKeys(prefs []swarm.PlacementPreference) []string {
 	var keys []string
 	for _, p := range prefs {
-		if p.Spread != nil && spreadable(p.Spread.SpreadDescriptor) {
+		if p.Spread != nil && constraint.IsLabel(p.Spread.SpreadDescriptor) {
 			keys = append(keys, p.Spread.SpreadDescriptor)
 		}
 	}
@@ -45,7 +40,7 @@ func spreadKeys(prefs []swarm.PlacementPreference) []string {
 func (n *nodeInfo) branchOf(keys []string) []string {
 	values := make([]string, len(keys))
 	for i, k := range keys {
-		values[i], _ = label(n.node, k)
+		values[i], _ = constraint.Label(n.node, k)
 	}
 	return values
 }

@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -37,7 +38,7 @@ func (g *spreadTree) leaf(n *state.Node, tasks int) *branch {
 	at := &g.root
 	at.tasks += tasks
 	for _, k := range g.keys {
-		value, _ := label(n, k)
+		value, _ := constraint.Label(n, k)
 		next := at.index[value]
 		if next == nil {
 			next = &branch{value: value}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // readiness returns the ports that a new task of a place must listen on before it counts as running, or nil. Only a
@@ -36,7 +37,7 @@ func (tf *taskFactory) readiness(s *serviceInfo, p state.Place) *state.Readiness
 	if updates && len(sites) > 0 {
 		return tf.withProbes(s, &state.Readiness{}, s.oldestStale())
 	}
-	if slices.ContainsFunc(sites, func(s state.Site) bool { return s.Standby }) {
+	if slices.ContainsFunc(sites, func(s sitespec.Site) bool { return s.Standby }) {
 		return &state.Readiness{}
 	}
 	return nil
@@ -44,11 +45,11 @@ func (tf *taskFactory) readiness(s *serviceInfo, p state.Place) *state.Readiness
 
 // readinessAfter is readiness for the successor of a running task. An update must not fail because of one dead route
 // among others, and a move must not wait for any.
-func (s *serviceInfo) readinessAfter(old *state.Task, sites []state.Site, updates bool) *state.Readiness {
+func (s *serviceInfo) readinessAfter(old *state.Task, sites []sitespec.Site, updates bool) *state.Readiness {
 	var r state.Readiness
 	listens := state.ObservedOf(old.Status).Listens
 	former := s.service.FormerPorts[old.SpecVersion]
-	served := slices.ContainsFunc(sites, func(s state.Site) bool { return slices.Contains(listens, former.Site(s)) })
+	served := slices.ContainsFunc(sites, func(s sitespec.Site) bool { return slices.Contains(listens, former.Site(s)) })
 	excusesDeadRoutes := served || !updates
 	for _, site := range sites {
 		keepsPort := site.Port != 0 && former.Site(site) == site.Port
@@ -75,9 +76,9 @@ func (s *serviceInfo) readinessAfter(old *state.Task, sites []state.Site, update
 }
 
 // hadSite reports whether a site is older than the update in progress, if there is one.
-func (s *serviceInfo) hadSite(site state.Site, updates bool) bool {
+func (s *serviceInfo) hadSite(site sitespec.Site, updates bool) bool {
 	before := s.service.PreviousSpec
-	return !updates || before == nil || slices.ContainsFunc(state.SitesOf(before.Labels), func(o state.Site) bool {
+	return !updates || before == nil || slices.ContainsFunc(state.SitesOf(before.Labels), func(o sitespec.Site) bool {
 		return o.Route() == site.Route()
 	})
 }
@@ -101,7 +102,7 @@ func (tf *taskFactory) withProbes(s *serviceInfo, r *state.Readiness, old *state
 
 // failsProbe reports whether a task is known to fail the request for a site, which then proves nothing about its
 // successor.
-func (s *serviceInfo) failsProbe(t *state.Task, site state.Site) bool {
+func (s *serviceInfo) failsProbe(t *state.Task, site sitespec.Site) bool {
 	return state.ObservedOf(t.Status).Fails(site.Route(), s.service.FormerPorts[t.SpecVersion].Site(site))
 }
 

@@ -1,11 +1,9 @@
 package sched
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -29,17 +27,13 @@ func (placementRules) Pinned(v state.View, p *swarm.Placement) *state.Node {
 	if p == nil {
 		return nil
 	}
-	c := parseConstraints(p.Constraints)
-	selectsNode := func(c constraint) bool {
-		key := strings.ToLower(c.key)
-		return !c.not && key != "node.role" && !strings.HasPrefix(key, "node.platform.")
-	}
-	if !slices.ContainsFunc(c.all, selectsNode) {
+	c := constraint.Parse(p.Constraints)
+	if !c.SelectsNodes() {
 		return nil
 	}
 	found := &state.Node{}
 	for _, n := range v.Nodes() {
-		if c.match(n) {
+		if c.Match(n) {
 			if found.ID != "" {
 				return nil
 			}

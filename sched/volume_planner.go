@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -22,7 +23,7 @@ type setFilters struct {
 
 // Satisfies implements volumeset.Filters.
 func (setFilters) Satisfies(n *state.Node, exprs []string) bool {
-	return parseConstraints(exprs).match(n)
+	return constraint.Parse(exprs).Match(n)
 }
 
 // Refusal implements volumeset.Filters.

@@ -206,7 +206,7 @@ func ParseACMESettings(labels map[string]string) (ACMESettings, error) {
 		return s, errors.New("the ACME directory is a URL with https:// and without a password, such as " + LetsEncrypt)
 	}
 	if s.Email != "" && !isEmailAddress(s.Email) {
-		return s, fmt.Errorf("%q is no email address", Clip(s.Email, 100))
+		return s, fmt.Errorf("%q is no email address", reason.Clip(s.Email, 100))
 	}
 	if binding := labels[LabelACMEBinding]; binding != "" {
 		i := strings.LastIndexByte(binding, ':')

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -43,7 +44,7 @@ func ParseDNSProvider(text string) (DNSProvider, error) {
 		return DNSProvider{}, nil
 	}
 	i := strings.LastIndexByte(text, ':')
-	if i < 1 || !secretName.MatchString(text[i+1:]) {
+	if i < 1 || !sitespec.IsSecretName(text[i+1:]) {
 		return DNSProvider{}, wrong
 	}
 	where, secret := text[:i], text[i+1:]
@@ -64,7 +65,7 @@ func ParseDNSProvider(text string) (DNSProvider, error) {
 		host, port = strings.Trim(where, "[]"), "53"
 	}
 	if _, err := netip.ParseAddr(host); err != nil {
-		host, err = parseHost(host)
+		host, err = sitespec.ParseHost(host)
 		// A single word is more likely the name of another provider than of a server.
 		namesServer := strings.Contains(host, ".") || host == "localhost"
 		if err != nil || !namesServer {
@@ -99,7 +100,7 @@ func ParseWebAddresses(text string) (all []netip.Addr, err error) {
 		isUnicast := a.IsGlobalUnicast() || a.IsLoopback()
 		if err != nil || a.Zone() != "" || !isUnicast {
 			return nil, fmt.Errorf(`%q is no address for clients: write IP addresses, separated by commas, or "none"`,
-				Clip(field, 64))
+				reason.Clip(field, 64))
 		}
 		all = append(all, a)
 	}

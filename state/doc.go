@@ -11,7 +11,7 @@
 //	services          defaults.go, servicemode.go, update_order.go, readiness.go, hooks.go, runs.go, publish.go
 //	stacks            deploy.go: their history; part.go: its large entries; project.go: the habits of Compose
 //	secrets, configs  content.go, secret_env.go
-//	sites             site.go, site_options.go, site_auth.go, web.go, certificate.go, dns.go
+//	sites             site.go, web.go, certificate.go, dns.go
 //	volumes           volumeset.go, copy_policy.go, service_volumes.go, data_paths.go, clustervolume.go
 //	the swarm         access.go, backups.go, webhook.go, subnets.go
 //

@@ -5,13 +5,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
 	"github.com/meshswarm/meshswarm/state/feature"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // A node of the last release serves no site of a label with an option that it does not know.
 func TestReleasedSiteOptions(t *testing.T) {
 	today := map[string]string{}
-	for _, o := range siteOptions {
-		today[o.name] = ""
+	for _, name := range sitespec.OptionNames() {
+		today[name] = ""
 	}
 	releasedtest.Check(t, "site-options", today, nil)
 

@@ -3,6 +3,8 @@ package state
 import (
 	"slices"
 	"time"
+
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // KeeperContact is what a keeper, a node with copies of a VolumeSet, knows about the set's holder while that is down.
@@ -36,7 +38,7 @@ func (s *VolumeSet) noteContact(node string, r VolumeSetReport, now time.Time) {
 	was := s.Contacts[i]
 	s.Contacts[i] = KeeperContact{}
 	if c := r.Contact; c != nil {
-		next := KeeperContact{Node: node, Heard: c.Heard.UTC(), Restart: Clip(c.Restart, maxReportText)}
+		next := KeeperContact{Node: node, Heard: c.Heard.UTC(), Restart: reason.Clip(c.Restart, maxReportText)}
 		next.Orderly = c.Orderly
 		next.Since = was.Since
 		if next.Restart != was.Restart {
@@ -57,7 +59,7 @@ func (s *VolumeSet) noteStop(node string, stop HolderStop) {
 		return
 	}
 	if !s.Status.Stopping || stop.Final != "" { // a writer may have run after a final snapshot from before the stop
-		s.Status.Final = Clip(stop.Final, maxReportText)
+		s.Status.Final = reason.Clip(stop.Final, maxReportText)
 	}
 	s.Status.Stopping = true
 }

@@ -100,7 +100,8 @@ type Cluster struct {
 	SiteAuthority *SiteAuthority `json:"SiteAuthority,omitempty"`
 	ACMEAccount   *ACMEAccount   `json:"ACMEAccount,omitempty"`
 	// OpenRoutes are the routes that would have lost clients when the swarm began to inherit guards and to close
-	// private domains, sorted. Their sites stay as open as they were (ServiceSite.Legacy). No route is added later.
+	// private domains, sorted. Their sites stay as open as they were (sitespec.ServiceSite.Legacy). No route is added
+	// later.
 	OpenRoutes []string `json:"OpenRoutes,omitempty"`
 	// Backups is nil unless the leader keeps backups in an off-site store.
 	Backups *Backups `json:"Backups,omitempty"`

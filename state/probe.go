@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // LabelProbe, "true" or "false", determines whether a new task of an update has to answer a request to each of its
@@ -21,11 +22,11 @@ func Probes(labels map[string]string) bool { return labels[LabelProbe] == "true"
 const maxProbed = 16
 
 // ProbedSites returns the sites that a service's tasks get probes for: none unless its labels ask for them.
-func ProbedSites(labels map[string]string) []Site {
+func ProbedSites(labels map[string]string) []sitespec.Site {
 	if !Probes(labels) {
 		return nil
 	}
-	sites := slices.DeleteFunc(SitesOf(labels), func(s Site) bool { return s.Port == 0 })
+	sites := slices.DeleteFunc(SitesOf(labels), func(s sitespec.Site) bool { return s.Port == 0 })
 	return sites[:min(len(sites), maxProbed)]
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state/portrange"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Readiness delays a task that replaces another one: it counts as running only when it listens on its sites' ports, and
@@ -102,7 +103,7 @@ func ObservedOf(st swarm.TaskStatus) (o Observed) {
 type FormerPorts map[string]uint16
 
 // Site returns the port at which the task serves a site.
-func (f FormerPorts) Site(s Site) uint16 { return cmp.Or(f[s.Route()], s.Port) }
+func (f FormerPorts) Site(s sitespec.Site) uint16 { return cmp.Or(f[s.Route()], s.Port) }
 
 // Sites returns the ports at which the task serves the sites in its service's labels, sorted.
 func (f FormerPorts) Sites(labels map[string]string) (ports []uint16) {
@@ -129,7 +130,7 @@ func (f FormerPorts) Target(p swarm.PortConfig) uint16 {
 func (s *Service) KeepPorts(old *Service, revisions []*Revision) {
 	s.FormerPorts = nil
 	next := s.Revision()
-	before := map[string]Site{}
+	before := map[string]sitespec.Site{}
 	for _, site := range SitesOf(old.Spec.Labels) {
 		before[site.Route()] = site
 	}

@@ -79,7 +79,7 @@ func (r *VolumeSetReport) clippedMessages() (messages []reason.Message) {
 	for _, text := range r.texts() {
 		m := r.Reasons.Of(text)
 		if reason.TableOf(m) != "" {
-			messages = append(messages, m.Clipped(Clip(text, maxReportText)))
+			messages = append(messages, m.Clipped(reason.Clip(text, maxReportText)))
 		}
 	}
 	return messages

@@ -93,9 +93,9 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	for _, a := range r.Answers {
 		i := slices.IndexFunc(s.Requests, func(q SnapshotRequest) bool { return q.ID == a.ID && q.Pending() })
 		if i >= 0 && byHolder {
-			a.Snapshot = Clip(a.Snapshot, maxReportText)
+			a.Snapshot = reason.Clip(a.Snapshot, maxReportText)
 			a.Taken = a.Taken.UTC()
-			a.Err = Clip(a.Err, maxReportText)
+			a.Err = reason.Clip(a.Err, maxReportText)
 			s.Requests[i].SnapshotAnswer = a
 		}
 	}
@@ -104,16 +104,17 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	}
 	if f := s.FormerOn(node); f != nil && r.GaveUp {
 		for _, name := range r.Forks[:min(len(r.Forks), len(f.Volumes))] {
-			s.Forks = append(s.Forks[max(0, len(s.Forks)+1-maxForks):], Fork{node, Clip(name, maxReportText), now})
+			fork := Fork{node, reason.Clip(name, maxReportText), now}
+			s.Forks = append(s.Forks[max(0, len(s.Forks)+1-maxForks):], fork)
 		}
 		s.Former = slices.DeleteFunc(s.Former, func(f FormerHolder) bool { return f.Node == node })
 	} else if f != nil {
-		f.Err = Clip(r.FormerErr, maxReportText)
+		f.Err = reason.Clip(r.FormerErr, maxReportText)
 	}
 	if r.Deleted {
 		s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == node })
 	}
-	s.noteFault(NodeFault{node, Clip(r.Fault, maxReportText)})
+	s.noteFault(NodeFault{node, reason.Clip(r.Fault, maxReportText)})
 	var messages []reason.Message
 	if slices.Contains(s.Nodes(), node) {
 		messages = r.clippedMessages()
@@ -126,7 +127,7 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 func (s *VolumeSet) noteStatus(st HolderStatus, terms uint64) {
 	st.Served = cmp.Or(st.Served.UTC(), s.Status.Served)
 	for _, text := range []*string{&st.Run, &st.Err, &st.Final, &st.WAL, &st.NoWAL} {
-		*text = Clip(*text, maxReportText)
+		*text = reason.Clip(*text, maxReportText)
 	}
 	s.Status = st
 	s.Arriving = false
@@ -166,15 +167,15 @@ func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 	next := s.Copy(c.Node)
 	isOvertaken := s.HasFinal(c.Node) && c.Taken.Before(next.Taken)
 	if c.Snapshot != "" && ((byHolder && !isOvertaken) || c.Taken.After(next.Taken)) {
-		next.Snapshot = Clip(c.Snapshot, maxReportText)
-		next.SameAs = Clip(c.SameAs, maxReportText)
+		next.Snapshot = reason.Clip(c.Snapshot, maxReportText)
+		next.SameAs = reason.Clip(c.SameAs, maxReportText)
 		next.Taken = c.Taken.UTC()
 		next.Sent = c.Sent
 	}
 	if byHolder {
 		next.Following, next.WAL = c.Following, c.WAL.UTC()
 		next.Gaps, next.GapFrom, next.GapTo = c.Gaps, c.GapFrom.UTC(), c.GapTo.UTC()
-		next.Err = Clip(c.Err, maxReportText)
+		next.Err = reason.Clip(c.Err, maxReportText)
 		if next.Err == "" {
 			next.Failing = time.Time{}
 		} else if next.Failing.IsZero() {
@@ -197,7 +198,7 @@ func (c *HolderChange) note(node string, r ChangeReport) {
 	if r.ID != c.ID || c.Err != "" || !takesPart {
 		return
 	}
-	c.Err = Clip(r.Err, maxReportText)
+	c.Err = reason.Clip(r.Err, maxReportText)
 	if r.Phase != c.Phase || c.Done {
 		return
 	}
@@ -212,7 +213,7 @@ func (c *HolderChange) note(node string, r ChangeReport) {
 	case PhaseRestoring:
 		c.Done, c.LeaseEnds = r.Done, r.LeaseEnds.UTC()
 		if c.Done {
-			c.Snapshot = Clip(r.Snapshot, maxReportText)
+			c.Snapshot = reason.Clip(r.Snapshot, maxReportText)
 			c.Taken = r.Taken.UTC()
 			c.Epoch = min(r.Epoch, maxEpoch)
 		}

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Labels of the swarm with its WebSettings.
@@ -37,7 +40,8 @@ func ParseWebSettings(labels map[string]string) (WebSettings, error) {
 	for label, port := range map[string]*uint16{LabelWebHTTPPort: &s.HTTPPort, LabelWebHTTPSPort: &s.HTTPSPort} {
 		n, err := strconv.ParseUint(cmp.Or(labels[label], strconv.Itoa(int(*port))), 10, 16)
 		if err != nil || n == 0 {
-			return defaults, fmt.Errorf("%q is no port for sites: write one from 1 to 65535", Clip(labels[label], 64))
+			return defaults, fmt.Errorf("%q is no port for sites: write one from 1 to 65535",
+				reason.Clip(labels[label], 64))
 		}
 		*port = uint16(n)
 	}
@@ -57,10 +61,10 @@ func ParseWebSettings(labels map[string]string) (WebSettings, error) {
 // parseSubnets reads a list of addresses and subnets. what names one of them in the error.
 func parseSubnets(list, what string) (subnets []netip.Prefix, err error) {
 	for text := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
-		p, err := parseSubnet(text)
+		p, err := sitespec.ParseSubnet(text)
 		if err != nil {
-			return nil, fmt.Errorf("%q is no %s: write an IP address, or a subnet such as 10.0.0.0/8", Clip(text, 64),
-				what)
+			return nil, fmt.Errorf("%q is no %s: write an IP address, or a subnet such as 10.0.0.0/8",
+				reason.Clip(text, 64), what)
 		}
 		subnets = append(subnets, p)
 	}
@@ -78,18 +82,18 @@ func (v View) WebSettings() WebSettings {
 }
 
 // Ports returns the ports that all nodes open to serve these sites.
-func (w WebSettings) Ports(sites []Site) []uint16 {
+func (w WebSettings) Ports(sites []sitespec.Site) []uint16 {
 	switch {
 	case len(sites) == 0:
 		return nil
-	case slices.ContainsFunc(sites, func(s Site) bool { return !s.HTTP }):
+	case slices.ContainsFunc(sites, func(s sitespec.Site) bool { return !s.HTTP }):
 		return []uint16{w.HTTPPort, w.HTTPSPort}
 	}
 	return []uint16{w.HTTPPort}
 }
 
 // URL returns the address of a site for a browser.
-func (w WebSettings) URL(s Site) string {
+func (w WebSettings) URL(s sitespec.Site) string {
 	scheme, port, usual := "https://", w.HTTPSPort, uint16(443)
 	if s.HTTP {
 		scheme, port, usual = "http://", w.HTTPPort, 80
@@ -102,9 +106,10 @@ func (w WebSettings) URL(s Site) string {
 
 // AssignedWeb is what every node needs to serve the sites of one service.
 type AssignedWeb struct {
-	Sites    []Site      `json:"Sites"`
-	Settings WebSettings `json:"Settings"`
-	// Users has the result of ParseUsers for each Site.Auth. A site whose secret is missing admits nobody.
+	Sites    []sitespec.Site `json:"Sites"`
+	Settings WebSettings     `json:"Settings"`
+	// Users has the result of sitespec.ParseUsers for each sitespec.Site.Auth. A site whose secret is missing admits
+	// nobody.
 	Users map[string]map[string]string `json:"Users,omitempty"`
 	// Inherits is View.InheritsGuards, and Open has the service's part of Cluster.OpenRoutes.
 	Inherits bool     `json:"Inherits,omitempty"`
@@ -121,7 +126,7 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 		return nil
 	}
 	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: v.InheritsGuards()}
-	if s.AllowsByPool && slices.ContainsFunc(sites, func(site Site) bool { return site.Allow != "" }) {
+	if s.AllowsByPool && slices.ContainsFunc(sites, func(site sitespec.Site) bool { return site.Allow != "" }) {
 		w.Pools = v.ownSubnets()
 	}
 
@@ -136,7 +141,7 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 			if w.Users == nil {
 				w.Users = map[string]map[string]string{}
 			}
-			w.Users[site.Auth], _ = ParseUsers(secret.Spec.Data)
+			w.Users[site.Auth], _ = sitespec.ParseUsers(secret.Spec.Data)
 		}
 	}
 	return w
@@ -182,7 +187,7 @@ func (c *Cluster) UniqueLocal() netip.Prefix {
 }
 
 // ServedSites calls each for the sites of all services, except those on standby whose route another service has.
-func (v View) ServedSites(each func(*Service, Site)) {
+func (v View) ServedSites(each func(*Service, sitespec.Site)) {
 	served := map[string]bool{}
 	for _, standby := range []bool{false, true} {
 		for _, s := range v.Services() {

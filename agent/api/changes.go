@@ -6,6 +6,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // DryRunRequest has changes in the order in which they would be made. A dry run makes them on a private copy of the
@@ -51,7 +52,7 @@ type Refusal struct {
 	Message string `json:"Message"`
 	// Reasons belongs to Message.
 	Reasons reason.Table `json:"Reasons,omitempty"`
-	// Route and Option are those of a state.SiteError, if a site was refused.
+	// Route and Option are those of a sitespec.SiteError, if a site was refused.
 	Route   string `json:"Route,omitempty"`
 	Option  string `json:"Option,omitempty"`
 	Service string `json:"Service,omitempty"`
@@ -60,7 +61,7 @@ type Refusal struct {
 // NewRefusal returns the refusal of the change with an index.
 func NewRefusal(change int, err error) Refusal {
 	r := Refusal{Change: change, Message: err.Error(), Reasons: reason.TableOf(reason.FromError(err))}
-	if site, ok := errors.AsType[*state.SiteError](err); ok {
+	if site, ok := errors.AsType[*sitespec.SiteError](err); ok {
 		r.Route, r.Option = site.Route, site.Option
 	}
 	return r

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // PathCheckStack says what the caller may not deploy.
@@ -46,7 +47,7 @@ func (r *Rights) checkScope() error {
 		}
 	}
 	for _, domain := range r.Scope.Domains {
-		if host, _, err := state.ParseRoute(domain); err != nil || host != domain {
+		if host, _, err := sitespec.ParseRoute(domain); err != nil || host != domain {
 			return fmt.Errorf("invalid domain %.80q: write a host name in lower case, such as shop.example.org or "+
 				"*.example.org", domain)
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // maxKeyNotes limits the notes on the keys in one build's context.
@@ -33,7 +33,7 @@ func (e *engine) proxyBuild(
 	query := r.URL.Query()
 	out := &buildOutput{ResponseWriter: w, isQuiet: httputils.BoolValue(&http.Request{Form: query}, "q")}
 	filter := keyfile.Context{
-		LeftOut:    func(name string, key keyfile.Key) { out.note(key.LeftOutOfBuild(state.Clip(name, 200))) },
+		LeftOut:    func(name string, key keyfile.Key) { out.note(key.LeftOutOfBuild(reason.Clip(name, 200))) },
 		Check:      check,
 		Dockerfile: cmp.Or(query.Get("dockerfile"), "Dockerfile"),
 	}

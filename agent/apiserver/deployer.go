@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // deployerRoute is a route that deployers may use: users who are limited to certain stacks, their scope.
@@ -51,7 +52,7 @@ func (s *Server) allDeployerRoutes() (all []deployerRoute) {
 func (s *Server) confine(d deployerRoute) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if d.rule.ofStack && !scopeOf(r).HasStack(vars["name"]) {
-			return forAdmins(callerOf(r), "stack "+state.Clip(vars["name"], 64))
+			return forAdmins(callerOf(r), "stack "+reason.Clip(vars["name"], 64))
 		}
 		if d.rule.serve != nil {
 			return d.rule.serve(s, ctx, w, r, vars)
@@ -179,7 +180,7 @@ func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
 	}
 	for name := range query {
 		if !slices.Contains(strings.Fields(rule.params), name) {
-			return forAdmins(who, "the parameter "+state.Clip(name, 80))
+			return forAdmins(who, "the parameter "+reason.Clip(name, 80))
 		}
 	}
 	return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // deployerImageRules are the rules for builds and images. No request of a deployer reaches the node's engine as it is.
@@ -72,7 +73,7 @@ func (s *Server) listForDeployer(
 	}
 	for _, name := range f.Keys() {
 		if name != "reference" && name != "label" { // "before" and "since" would tell whether an image exists
-			return forAdmins(callerOf(r), "the filter "+state.Clip(name, 80))
+			return forAdmins(callerOf(r), "the filter "+reason.Clip(name, 80))
 		}
 	}
 	text, err := filters.ToJSON(f)

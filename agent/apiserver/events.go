@@ -15,7 +15,7 @@ import (
 	timetypes "github.com/docker/docker/api/types/time"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/manager/swarmevents"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -46,7 +46,7 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 		return err
 	}
 	s.eventBuffer.CatchUp(ctx)
-	past, reader, end := s.eventBuffer.Subscribe()
+	past, news, end := s.eventBuffer.Subscribe()
 	defer end()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -65,7 +65,7 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	_ = out.rc.Flush()
 	ours := func(e events.Message) {
 		at := time.Unix(0, e.TimeNano)
-		if control.MatchEvent(f, e) && (until.IsZero() || at.Before(until)) {
+		if swarmevents.Match(f, e) && (until.IsZero() || at.Before(until)) {
 			text, err := json.Marshal(e)
 			if err == nil {
 				out.write(text)
@@ -84,7 +84,7 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	go func() { done <- out.copy(resp.Body, s.containers.connections.showFirstIDs) }()
 	for {
 		select {
-		case e, ok := <-reader.Events:
+		case e, ok := <-news:
 			if !ok { // the client is too slow
 				cancel()
 				<-done
@@ -95,6 +95,14 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 			return nil
 		}
 	}
+}
+
+// managerStore returns the swarm's store, or nil if the node is no manager.
+func (s *Server) managerStore() *state.Store {
+	if c, ok := s.cfg.Node.Cluster(); ok {
+		return c.Store()
+	}
+	return nil
 }
 
 // eventTime parses a time in the forms of Docker's client: seconds with a fraction, a date, or a duration before now.

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // A deploy compares a checkout with the deployed version of each project path, and takes from that version the
@@ -32,7 +33,7 @@ func (s *Server) projectArchive(ctx context.Context, r *http.Request, id string)
 	}
 	secret, scope := cmp.Or(v.Secret(id), v.SecretByName(id)), scopeOf(r)
 	if secret == nil || (scope != nil && !scope.HasStack(secret.Spec.Labels[state.LabelStack])) {
-		return nil, apierr.Missing("secret", state.Clip(id, 64))
+		return nil, apierr.Missing("secret", reason.Clip(id, 64))
 	}
 	if secret.Spec.Labels[state.LabelProjectPath] == "" {
 		return nil, apierr.Invalid("secret %s does not have the files of a project", secret.Spec.Name)

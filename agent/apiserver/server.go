@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/manager/swarmevents"
 	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
@@ -145,7 +146,7 @@ type Server struct {
 	routes      []route
 	versions    *middleware.VersionMiddleware
 	metrics     *metrics
-	eventBuffer *control.EventBuffer
+	eventBuffer *swarmevents.Buffer
 	containers  *containerServer
 	origins     *imageOrigins
 	leader      *forwarder
@@ -229,7 +230,7 @@ func New(cfg Config) (*Server, error) {
 	if s.audit.Dir != "" {
 		control.AuditDeploys(s.backend, s.appendAudit)
 	}
-	s.eventBuffer = control.NewEventBuffer(cfg.Node.Cluster, cfg.Now())
+	s.eventBuffer = swarmevents.NewBuffer(s.managerStore, cfg.Now())
 	s.routes = s.allRoutes()
 	s.deployerRoutes = s.allDeployerRoutes()
 	return s, nil

@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -361,7 +361,7 @@ func TestConstraints(t *testing.T) {
 	}
 	create(t, c, constrained("good", "node.role==worker"))
 	_, err := c.ServiceCreate(t.Context(), constrained("x", "bad"), swarm.ServiceCreateOptions{})
-	wantError(t, err, cerrdefs.IsInvalidArgument, sched.CheckConstraints([]string{"bad"}).Error())
+	wantError(t, err, cerrdefs.IsInvalidArgument, constraint.Check([]string{"bad"}).Error())
 }
 
 // TestOldPortsStay: if a node with fewer privileges joins later, existing services can still be updated.

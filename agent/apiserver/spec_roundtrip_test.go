@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/constraint"
 )
 
 // A policy is stored as it came, and shown as by Docker.
@@ -37,7 +37,7 @@ func TestRestartPolicySentBack(t *testing.T) {
 
 func TestConstraintThatNoNodeMeets(t *testing.T) {
 	_, c := startManager(t)
-	why := sched.CheckConstraints([]string{"node.role==boss"}).Error()
+	why := constraint.Check([]string{"node.role==boss"}).Error()
 	never := func(s *swarm.ServiceSpec) {
 		s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==boss"}}
 	}

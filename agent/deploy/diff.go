@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // Difference is one difference between two specs.
@@ -233,14 +234,14 @@ func describeEgress(old, now any) string {
 	for _, entry := range slices.Concat(has, had) {
 		switch {
 		case entry == "" || entry == egress.None:
-			return state.Clip(cmp.Or(before, "everything"), 80) + " → " + state.Clip(cmp.Or(after, "everything"), 80)
+			return reason.Clip(cmp.Or(before, "everything"), 80) + " → " + reason.Clip(cmp.Or(after, "everything"), 80)
 		case !slices.Contains(had, entry):
 			changes = append(changes, "+"+entry)
 		case !slices.Contains(has, entry):
 			changes = append(changes, "-"+entry)
 		}
 	}
-	return state.Clip(strings.Join(changes, " "), 160)
+	return reason.Clip(strings.Join(changes, " "), 160)
 }
 
 // changedNames are the variables that differ between two lists.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // keepGuards changes the sites of the earlier specs that an undo restores, so that they admit no request that the
@@ -37,10 +38,10 @@ func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 			guarded := withGuards(site, present)
 			switch {
 			case stays && site.Route() == present.Route():
-				siteguard.SetSites(spec, slices.DeleteFunc(sites, func(o state.Site) bool { return o == site }))
+				siteguard.SetSites(spec, slices.DeleteFunc(sites, func(o sitespec.Site) bool { return o == site }))
 			case stays, guarded == site:
 			case site.Route() == present.Route():
-				siteguard.SetSites(spec, state.MergeSites(sites, guarded))
+				siteguard.SetSites(spec, sitespec.MergeSites(sites, guarded))
 			default: // the deploy has added a route, whose requests would fall back to a wider one
 				guarded.Host, guarded.Path = present.Host, present.Path
 				guarded.Default = false
@@ -53,7 +54,7 @@ func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 
 // guardedFromOthers returns the sites of a service that are stricter than the site of an unchanged service which would
 // otherwise get their requests.
-func (r *run) guardedFromOthers(s *Service) (guarded []state.Site) {
+func (r *run) guardedFromOthers(s *Service) (guarded []sitespec.Site) {
 	unchanged := map[string]*swarm.ServiceSpec{}
 	for name, other := range r.sw.Services {
 		if r.change(name) == nil {
@@ -69,9 +70,9 @@ func (r *run) guardedFromOthers(s *Service) (guarded []state.Site) {
 }
 
 // siteAfterUndo returns the site of the earlier specs that would get the requests of a present site, with its spec.
-func siteAfterUndo(earlier map[string]*swarm.ServiceSpec, present state.Site) (*swarm.ServiceSpec, state.Site) {
+func siteAfterUndo(earlier map[string]*swarm.ServiceSpec, present sitespec.Site) (*swarm.ServiceSpec, sitespec.Site) {
 	var owner *swarm.ServiceSpec
-	var best state.Site
+	var best sitespec.Site
 	_, parent, _ := strings.Cut(present.Host, ".")
 	for _, host := range []string{present.Host, "*." + parent} {
 		for _, name := range slices.Sorted(maps.Keys(earlier)) {
@@ -91,12 +92,12 @@ func siteAfterUndo(earlier map[string]*swarm.ServiceSpec, present state.Site) (*
 }
 
 // withGuards returns site with the access restrictions of newer. It keeps its own restrictions where newer sets none.
-func withGuards(site, newer state.Site) state.Site {
+func withGuards(site, newer sitespec.Site) sitespec.Site {
 	if site.Redirect != "" || site.Status != 0 {
 		return site // it lets nobody in
 	}
 	if newer.Status != 0 {
-		return state.Site{Host: site.Host, Path: site.Path, HTTP: site.HTTP && newer.HTTP, Status: newer.Status,
+		return sitespec.Site{Host: site.Host, Path: site.Path, HTTP: site.HTTP && newer.HTTP, Status: newer.Status,
 			Cert: site.Cert, Key: site.Key, Default: site.Default}
 	}
 	site.Auth = cmp.Or(newer.Auth, site.Auth)

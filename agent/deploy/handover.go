@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // handover moves routes between the services of a stack without a failed request. The service that takes a route (the
@@ -23,7 +24,7 @@ type handover struct {
 
 // routeMove is a route that moves from one service to another. site is the giver's site for the route.
 type routeMove struct {
-	site     state.Site
+	site     sitespec.Site
 	from, to string
 }
 
@@ -50,17 +51,17 @@ func (p *planner) planHandover(first []*listed) *handover {
 		sites := state.SitesOf(s.spec.Labels)
 		for _, m := range h.moves {
 			if m.from == s.Name {
-				sites = state.MergeSites(sites, m.site)
+				sites = sitespec.MergeSites(sites, m.site)
 			} else if m.to == s.Name {
 				sites[indexOfRoute(sites, m.site)].Standby = true
 			}
 		}
-		s.sites = new(state.FormatSites(sites))
+		s.sites = new(sitespec.FormatSites(sites))
 	}
 	return h
 }
 
-func (h *handover) findGivers(site state.Site, to string) {
+func (h *handover) findGivers(site sitespec.Site, to string) {
 	for _, old := range h.sw.sorted() {
 		name, had := old.Spec.Name, state.SitesOf(old.Spec.Labels)
 		i := indexOfRoute(had, site)
@@ -76,12 +77,12 @@ func (h *handover) findGivers(site state.Site, to string) {
 	}
 }
 
-func indexOfRoute(sites []state.Site, of state.Site) int {
-	return slices.IndexFunc(sites, func(s state.Site) bool { return s.Route() == of.Route() })
+func indexOfRoute(sites []sitespec.Site, of sitespec.Site) int {
+	return slices.IndexFunc(sites, func(s sitespec.Site) bool { return s.Route() == of.Route() })
 }
 
 // serves reports whether sites have the route of a site, and not on standby.
-func serves(sites []state.Site, site state.Site) bool {
+func serves(sites []sitespec.Site, site sitespec.Site) bool {
 	i := indexOfRoute(sites, site)
 	return i >= 0 && !sites[i].Standby
 }
@@ -100,14 +101,14 @@ func (h *handover) addSteps() {
 		return
 	}
 	h.steps = append(h.steps, h.announcement())
-	given := map[string][]state.Site{}
+	given := map[string][]sitespec.Site{}
 	for _, m := range h.moves {
 		m.site.Standby = true
 		given[m.from] = append(given[m.from], m.site)
 	}
-	set := func(name string, sites []state.Site) {
+	set := func(name string, sites []sitespec.Site) {
 		h.steps = append(h.steps, state.DeployStep{Do: SetSites, Kind: KindService, Name: name,
-			Sites: new(state.FormatSites(sites))})
+			Sites: new(sitespec.FormatSites(sites))})
 	}
 	givers := slices.Sorted(maps.Keys(given))
 	var grace time.Duration
@@ -119,11 +120,11 @@ func (h *handover) addSteps() {
 				old = NextSpec(*s.spec, nil, s.sites)
 			}
 		}
-		set(name, state.MergeSites(state.SitesOf(old.Labels), given[name]...))
+		set(name, sitespec.MergeSites(state.SitesOf(old.Labels), given[name]...))
 	}
 	for _, s := range h.listed {
 		if h.takes(s.Name) {
-			set(s.Name, state.MergeSites(state.SitesOf(s.spec.Labels), given[s.Name]...))
+			set(s.Name, sitespec.MergeSites(state.SitesOf(s.spec.Labels), given[s.Name]...))
 		}
 	}
 	h.steps = append(h.steps, state.DeployStep{Do: Gate, Delay: grace})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // What a step does.
@@ -257,8 +258,8 @@ func (p *planner) addService(s *listed) {
 // files or route.
 func InTheWay(old, next *swarm.ServiceSpec) bool {
 	had := state.SitesOf(old.Labels)
-	hadDefault := slices.ContainsFunc(had, func(s state.Site) bool { return s.Default })
-	takesRoute := slices.ContainsFunc(state.SitesOf(next.Labels), func(site state.Site) bool {
+	hadDefault := slices.ContainsFunc(had, func(s sitespec.Site) bool { return s.Default })
+	takesRoute := slices.ContainsFunc(state.SitesOf(next.Labels), func(site sitespec.Site) bool {
 		takesDefault := site.Default && hadDefault
 		return !site.Standby && (serves(had, site) || takesDefault)
 	})

@@ -122,7 +122,7 @@ func (r *run) say(m state.DeployMessage) {
 
 // note adds a note or warning, unless the deploy has it already.
 func (r *run) note(format string, args ...any) {
-	m := state.DeployMessage{Text: state.Clip(fmt.Sprintf(format, args...), maxText), Note: true}
+	m := state.DeployMessage{Text: reason.Clip(fmt.Sprintf(format, args...), maxText), Note: true}
 	if !slices.Contains(r.Messages, m) && len(r.Messages) < maxMessages {
 		r.say(m)
 	}
@@ -131,7 +131,7 @@ func (r *run) note(format string, args ...any) {
 // Say adds a message to an entry of a Result.
 func Say(d *state.Deploy, m state.DeployMessage) {
 	if len(d.Run.Messages) < maxMessages {
-		m.Text = state.Clip(m.Text, maxText)
+		m.Text = reason.Clip(m.Text, maxText)
 		d.Run.Messages = append(d.Run.Messages, m)
 	}
 }

@@ -120,8 +120,8 @@ func (r *run) supersede(format string, args ...any) {
 
 // record marks the deploy as failed, and lists the steps that are left in the failure.
 func (r *run) record(f *failure) {
-	f.Cause = state.Clip(f.Cause, maxText)
-	r.d.SetOutcome(state.DeployFailed, f.summary.Clipped(state.Clip(f.summary.String(), maxText)))
+	f.Cause = reason.Clip(f.Cause, maxText)
+	r.d.SetOutcome(state.DeployFailed, f.summary.Clipped(reason.Clip(f.summary.String(), maxText)))
 	r.Failure = &f.DeployFailure
 	r.dirty = true
 	for _, step := range r.Steps[r.Next:] {
@@ -147,7 +147,7 @@ func (r *run) fail(f *failure) {
 // stay records why the deploy leaves a service as it is. The first reason is kept.
 func (r *run) stay(service, why string) {
 	if !r.stays(service) {
-		r.Stayed = append(r.Stayed, state.StayedService{Name: service, Why: state.Clip(why, maxText)})
+		r.Stayed = append(r.Stayed, state.StayedService{Name: service, Why: reason.Clip(why, maxText)})
 		r.dirty = true
 	}
 }

@@ -19,7 +19,7 @@
 //	guards     are the options that refuse requests; guards.go applies inherited ones, and allow; private_domains.go
 //	           closes .internal and the like; paths.go keeps other spellings of a path from evading any of them
 //
-// A new option of a site is parsed in state/site_options.go, checked against the swarm in
+// A new option of a site is parsed in state/sitespec/options.go, checked against the swarm in
 // agent/manager/control/service_sites.go, and applied here.
 //
 // Its subpackages:

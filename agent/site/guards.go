@@ -5,28 +5,29 @@ import (
 	"net/netip"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
-// siteGuards is state.Guards with the node's sites. The zero value admits everybody.
+// siteGuards is sitespec.Guards with the node's sites. The zero value admits everybody.
 type siteGuards struct {
 	// allow, auth and authURL are the sites that have these options: the site itself, one above it, or nil.
 	allow, auth, authURL *site
-	clients              state.Clients
+	clients              sitespec.Clients
 }
 
 // include reports whether a request that passes g passes other, too.
 func (g siteGuards) include(other siteGuards) bool {
 	has := func(own, wanted *site) bool { return wanted == nil || own == wanted }
-	hasClients := other.clients == state.AnyClients || g.clients == other.clients
+	hasClients := other.clients == sitespec.AnyClients || g.clients == other.clients
 	return hasClients && has(g.allow, other.allow) && has(g.auth, other.auth) && has(g.authURL, other.authURL)
 }
 
 // servedSites returns all sites, and the same ones as package state takes them.
-func (rs *routes) servedSites() (sites []*site, served []state.ServiceSite) {
+func (rs *routes) servedSites() (sites []*site, served []sitespec.ServiceSite) {
 	for _, ofHost := range rs.hosts {
 		for _, s := range ofHost {
 			sites = append(sites, s)
-			served = append(served, state.ServiceSite{
+			served = append(served, sitespec.ServiceSite{
 				Service: s.serviceName, Stack: s.stack, Site: s.Site, Legacy: s.assigned.IsLegacy(*s.Site),
 			})
 		}
@@ -38,13 +39,13 @@ func (rs *routes) servedSites() (sites []*site, served []state.ServiceSite) {
 // the site above it in any service.
 func (rs *routes) prepareGuards(nodes map[string]state.AssignedNode) {
 	sites, served := rs.servedSites()
-	byServed := make(map[*state.ServiceSite]*site, len(sites))
+	byServed := make(map[*sitespec.ServiceSite]*site, len(sites))
 	for i, s := range sites {
 		byServed[&served[i]] = s
 	}
 
 	hasPrivate := false
-	for i, g := range state.GuardsOf(served) {
+	for i, g := range sitespec.GuardsOf(served) {
 		s := sites[i]
 		s.guards = siteGuards{
 			allow: byServed[g.Allow], auth: byServed[g.Auth], authURL: byServed[g.AuthURL], clients: g.Clients,
@@ -52,7 +53,7 @@ func (rs *routes) prepareGuards(nodes map[string]state.AssignedNode) {
 		if g.Any() {
 			s.Site = withGuards(*s.Site, g)
 		}
-		hasPrivate = hasPrivate || g.Clients == state.PrivateClients
+		hasPrivate = hasPrivate || g.Clients == sitespec.PrivateClients
 	}
 
 	if hasPrivate {
@@ -61,7 +62,7 @@ func (rs *routes) prepareGuards(nodes map[string]state.AssignedNode) {
 }
 
 // withGuards returns a copy of a site, as if the options that it inherits were its own.
-func withGuards(s state.Site, g state.Guards) *state.Site {
+func withGuards(s sitespec.Site, g sitespec.Guards) *sitespec.Site {
 	if g.Allow != nil {
 		s.Allow = g.Allow.Allow
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // challengePath is where a CA asks for the answer to an HTTP-01 challenge (RFC 8555, 8.3).
@@ -65,7 +65,7 @@ func (e *exchange) malformed(name, port string) bool {
 // needsHTTPS reports whether the client has used plain HTTP for a site with HTTPS.
 func (e *exchange) needsHTTPS() bool { return !e.site.HTTP && !e.secure() }
 
-// splitHost returns the name in a Host header as a state.Site has it, and the port, if any.
+// splitHost returns the name in a Host header as a sitespec.Site has it, and the port, if any.
 func splitHost(header string) (host, port string) {
 	host, port, _ = strings.Cut(header, ":")
 	if end := strings.IndexByte(header, ']'); end > 0 && header[0] == '[' { // an IPv6 address
@@ -149,15 +149,15 @@ func (e *exchange) text(status int, text string) {
 // logRequest writes a line of the access log. It leaves out the query, which often has tokens.
 func (e *exchange) logRequest() {
 	args := []any{
-		"site", e.site.Route(), "addr", e.clientAddr().String(), "method", state.Clip(e.in.Method, 32),
-		"path", state.Clip(e.in.URL.EscapedPath(), 1024), "status", e.status, "bytes", e.written,
+		"site", e.site.Route(), "addr", e.clientAddr().String(), "method", reason.Clip(e.in.Method, 32),
+		"path", reason.Clip(e.in.URL.EscapedPath(), 1024), "status", e.status, "bytes", e.written,
 		"dur", time.Since(e.began),
 	}
 	if e.task != nil {
 		args = append(args, "task", e.task.id)
 	}
 	if e.err != nil {
-		args = append(args, "err", state.Clip(e.err.Error(), 256))
+		args = append(args, "err", reason.Clip(e.err.Error(), 256))
 	}
 	e.server.cfg.Logger.Info("request", args...)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 func TestRoutes(t *testing.T) {
@@ -131,7 +132,7 @@ func TestBasicAuth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	users, err := state.ParseUsers([]byte("ada:" + strings.Replace(string(hash), "$2a$", "$2y$", 1)))
+	users, err := sitespec.ParseUsers([]byte("ada:" + strings.Replace(string(hash), "$2a$", "$2y$", 1)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +195,7 @@ func TestMemoryOfSites(t *testing.T) {
 	a := state.Assignments{Services: map[string]state.AssignedService{}, Endpoints: map[string]state.Endpoint{}}
 	for i := range 1000 {
 		id := fmt.Sprint("site", i)
-		a.Services[id] = state.AssignedService{Web: &state.AssignedWeb{Sites: []state.Site{{Host: id, Port: 80}}}}
+		a.Services[id] = state.AssignedService{Web: &state.AssignedWeb{Sites: []sitespec.Site{{Host: id, Port: 80}}}}
 		a.Endpoints[id] = state.Endpoint{
 			TaskID: id, ServiceID: id, State: state.EndpointServing, WebAddr: netip.MustParseAddr("10.0.0.1"),
 		}

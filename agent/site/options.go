@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // hstsValue lasts a year. It leaves out subdomains, which may be on other servers.
@@ -63,7 +64,7 @@ func (rs *routes) prepareOptions(a *state.Assignments) {
 func newOptions(s *site, guards []guard) *options {
 	changesMessages := s.Headers != "" || s.RequestHeaders != "" || s.HSTS || s.Compress
 	refusesSome := s.Allow != "" || s.AuthURL != "" || s.Status != 0 || s.MaxBody != 0 || s.Rate != ""
-	isPrivate := s.guards.clients != state.AnyClients
+	isPrivate := s.guards.clients != sitespec.AnyClients
 	if !changesMessages && !refusesSome && !isPrivate && guards == nil {
 		return nil
 	}
@@ -106,7 +107,7 @@ func (o *options) reserveAuthHeaders() {
 	}
 }
 
-func headerOf(lines state.Lines) http.Header {
+func headerOf(lines sitespec.Lines) http.Header {
 	h := http.Header{}
 	for _, line := range lines.List() {
 		name, value, _ := strings.Cut(line, ":")

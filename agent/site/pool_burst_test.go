@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // TestBurstWaitsForBusyTask: a task whose backlog is full ignores connections, so that dials time out.
@@ -41,7 +41,7 @@ func TestBurstWaitsForBusyTask(t *testing.T) {
 						return nil, context.DeadlineExceeded
 					}
 				}
-				s := &site{Site: &state.Site{}, pool: &pool{}}
+				s := &site{Site: &sitespec.Site{}, pool: &pool{}}
 				s.pool.set([]*task{{cfg: &Config{Dial: dial}}}, false)
 				var answered atomic.Int32
 				var clients sync.WaitGroup

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // sharedRange is where VPNs such as Tailscale have their addresses (RFC 6598).
@@ -19,7 +20,7 @@ var sharedRange = netip.MustParsePrefix("100.64.0.0/10")
 // A proxy that is not trusted often has a private address, and visitors from anywhere. So the addresses in
 // X-Forwarded-For have to qualify, too. A client that lies there only shuts itself out.
 func (e *exchange) domainAdmitsClient() bool {
-	if e.site.guards.clients == state.AnyClients || e.isTask() {
+	if e.site.guards.clients == sitespec.AnyClients || e.isTask() {
 		return true
 	}
 	if !e.domainAdmits(e.clientAddr()) {
@@ -52,7 +53,7 @@ func (e *exchange) domainAdmits(addr netip.Addr) bool {
 	switch {
 	case addr.IsLoopback():
 		return true
-	case e.site.guards.clients == state.LocalClients:
+	case e.site.guards.clients == sitespec.LocalClients:
 		return false
 	case addr.IsPrivate(), addr.IsLinkLocalUnicast(), sharedRange.Contains(addr):
 		return true

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/lag"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -31,7 +32,8 @@ const (
 // for a status below 500, and otherwise a state.ProbeResult's Failure. That quotes nothing that the task has sent, and
 // is the same for the same cause. The site's guards do not apply, and its counters and log do not see the request.
 func Probe(
-	ctx context.Context, dial func(context.Context, netip.AddrPort) (net.Conn, error), addr netip.Addr, of state.Site,
+	ctx context.Context, dial func(context.Context, netip.AddrPort) (net.Conn, error), addr netip.Addr,
+	of sitespec.Site,
 ) (failure string) {
 	ctx, cancel := lag.Process.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -12,12 +12,13 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // probeOf probes a site whose task is a server, or refuses connections if that is nil.
 func probeOf(ctx context.Context, t *testing.T, text string, server *httptest.Server) string {
 	t.Helper()
-	of, err := state.ParseSite(text)
+	of, err := sitespec.ParseSite(text)
 	if err != nil {
 		t.Fatal(err)
 	}

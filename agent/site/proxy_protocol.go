@@ -14,7 +14,7 @@ import (
 	"github.com/pires/go-proxyproto"
 	"golang.org/x/time/rate"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // proxyBuffer is more than a header of version 1, which has to arrive in one read.
@@ -47,7 +47,7 @@ func (s *Server) enter(nc net.Conn) *conn {
 		if !errors.Is(err, errNothingSent) {
 			s.brokenLog.Do(func() {
 				s.cfg.Logger.Warn("a load balancer sends a broken header of the PROXY protocol", "addr", c.addr,
-					"err", state.Clip(err.Error(), 256))
+					"err", reason.Clip(err.Error(), 256))
 			})
 		}
 		c.drop()

@@ -10,6 +10,7 @@ import (
 	"unique"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // proxyHintFor is how long a site reports that it has refused a request from an untrusted proxy.
@@ -25,7 +26,7 @@ type rateLimit struct {
 }
 
 // rateLimitOf returns nil for a site without the option.
-func rateLimitOf(s *state.Site) *rateLimit {
+func rateLimitOf(s *sitespec.Site) *rateLimit {
 	requests, period := s.RateLimit()
 	if requests == 0 {
 		return nil

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
-func limitOf(rate string) *rateLimit { return rateLimitOf(&state.Site{Host: "a.test", Rate: rate}) }
+func limitOf(rate string) *rateLimit { return rateLimitOf(&sitespec.Site{Host: "a.test", Rate: rate}) }
 
 // numbered returns a different client for each number.
 func numbered(i int) netip.Addr {

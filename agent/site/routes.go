@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // routes is what the assignments say about sites. It is immutable, but shares pools, tasks and counters with the
@@ -25,9 +26,9 @@ type routes struct {
 	advertised  map[netip.Addr]bool // admitted to private domains; nil if no site has one
 }
 
-// site is a state.Site with what serves it. Its Allow, Auth, AuthURL and AuthHeaders include what it inherits.
+// site is a sitespec.Site with what serves it. Its Allow, Auth, AuthURL and AuthHeaders include what it inherits.
 type site struct {
-	*state.Site
+	*sitespec.Site
 	service  string
 	pool     *pool
 	counters *counters

@@ -23,6 +23,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 func TestMain(m *testing.M) {
@@ -216,7 +217,7 @@ func (n *node) Write(b []byte) (int, error) {
 
 // sites gives a service sites.
 func (n *node) sites(service, label string, change ...func(*state.AssignedWeb)) {
-	sites, err := state.ParseSites(label)
+	sites, err := sitespec.ParseSites(label)
 	if err != nil {
 		n.t.Fatal(err)
 	}

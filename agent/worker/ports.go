@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -94,7 +95,7 @@ func (r *runner) readiness(
 		return o, notListening(missing[0], all, err)
 	}
 	o = r.observed(t, reachable(all))
-	sites := slices.DeleteFunc(r.awaitedSites(t), func(s state.Site) bool {
+	sites := slices.DeleteFunc(r.awaitedSites(t), func(s sitespec.Site) bool {
 		return !slices.Contains(reachable(all), s.Port) // the site has been changed to a port in want.Except
 	})
 	o.Probes, _ = probes.follow(ctx, sites, state.Observed{Listens: reachable(all)})

@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // A failed probe is repeated after a tenth of the time since the first one, within these bounds: up to maxReadyProbe
@@ -23,7 +24,7 @@ const minProbe, maxReadyProbe = 200 * time.Millisecond, time.Second
 type prober struct {
 	r        *runner
 	maxPause time.Duration
-	probes   map[state.Site]*probe
+	probes   map[sitespec.Site]*probe
 	running  sync.WaitGroup
 }
 
@@ -33,7 +34,7 @@ type probe struct {
 }
 
 func newProber(r *runner, maxPause time.Duration) *prober {
-	return &prober{r: r, maxPause: maxPause, probes: map[state.Site]*probe{}}
+	return &prober{r: r, maxPause: maxPause, probes: map[sitespec.Site]*probe{}}
 }
 
 // close ends all probes, and waits for them.
@@ -47,7 +48,7 @@ func (p *prober) close() {
 // follow keeps a probe running for each of the sites on whose port the task listens, and stops all other probes. It
 // returns the results so far, and false if it has to be called again because the engine did not answer. A new result
 // wakes the runner.
-func (p *prober) follow(ctx context.Context, sites []state.Site, o state.Observed) (_ []state.ProbeResult, ok bool) {
+func (p *prober) follow(ctx context.Context, sites []sitespec.Site, o state.Observed) (_ []state.ProbeResult, ok bool) {
 	for site, pr := range p.probes {
 		if !slices.Contains(sites, site) {
 			pr.cancel()
@@ -73,7 +74,7 @@ func (p *prober) follow(ctx context.Context, sites []state.Site, o state.Observe
 }
 
 // begin starts the probe of a site, and reports whether it could. A task with a health check passes without a request.
-func (p *prober) begin(ctx context.Context, site state.Site) bool {
+func (p *prober) begin(ctx context.Context, site sitespec.Site) bool {
 	checked, err := p.r.hasHealthCheck(ctx)
 	if err != nil {
 		p.r.log.Debug("looking for a task's health check", "err", err)
@@ -90,7 +91,7 @@ func (p *prober) begin(ctx context.Context, site state.Site) bool {
 	return true
 }
 
-func (p *prober) repeat(ctx context.Context, pr *probe, site state.Site) {
+func (p *prober) repeat(ctx context.Context, pr *probe, site sitespec.Site) {
 	for began := time.Now(); ; {
 		failure := p.r.w.cfg.Probe(ctx, p.r.task(), site)
 		if ctx.Err() != nil {
@@ -124,7 +125,7 @@ func (r *runner) hasHealthCheck(ctx context.Context) (bool, error) {
 
 // probedSites returns the sites that a task is probed for, each with the port at which the task serves it. A site that
 // has got another port is listed with that one, too.
-func (r *runner) probedSites(t state.AssignedTask) (sites []state.Site) {
+func (r *runner) probedSites(t state.AssignedTask) (sites []sitespec.Site) {
 	if r.w.cfg.Probe == nil {
 		return nil
 	}
@@ -140,14 +141,14 @@ func (r *runner) probedSites(t state.AssignedTask) (sites []state.Site) {
 }
 
 // awaitedSites returns the sites that a task has to answer before it counts as running.
-func (r *runner) awaitedSites(t state.AssignedTask) []state.Site {
-	return slices.DeleteFunc(r.probedSites(t), func(site state.Site) bool {
+func (r *runner) awaitedSites(t state.AssignedTask) []sitespec.Site {
+	return slices.DeleteFunc(r.probedSites(t), func(site sitespec.Site) bool {
 		return t.FormerPorts.Site(site) != site.Port || !slices.Contains(t.Task.Readiness.Probe, site.Route())
 	})
 }
 
 // notAnswering returns the message for the first of the sites that has not passed, or nothing if all have.
-func notAnswering(sites []state.Site, o state.Observed) reason.Message {
+func notAnswering(sites []sitespec.Site, o state.Observed) reason.Message {
 	for _, site := range sites {
 		switch r, ended := o.Result(site.Route(), site.Port); {
 		case !ended: // no remedy is due yet

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // answering returns a node whose tasks listen on ports 80 and 81, and a function that sets the failure of the probes
@@ -22,7 +23,7 @@ func answering(t *testing.T) (*node, func(at, failure string)) {
 	listen("0.0.0.0:80", "0.0.0.0:81")
 	var mu sync.Mutex
 	failures, changed := map[string]string{}, make(chan struct{})
-	n.probe = func(ctx context.Context, _ state.AssignedTask, site state.Site) string {
+	n.probe = func(ctx context.Context, _ state.AssignedTask, site sitespec.Site) string {
 		for ctx.Err() == nil {
 			mu.Lock()
 			failure, answers := failures[fmt.Sprint(site.Route(), ":", site.Port)]

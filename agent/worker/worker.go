@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/secrets/journal"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Config is what a Worker needs.
@@ -48,7 +49,7 @@ type Config struct {
 	Listeners func(ctx context.Context, taskID string) ([]netip.AddrPort, error)
 	// Probe sends a task the request for a site, on the site's Port, and returns a state.ProbeResult's Failure. It has
 	// its own timeout, and is called concurrently. Optional: without it, tasks only have to listen.
-	Probe func(ctx context.Context, t state.AssignedTask, site state.Site) (failure string)
+	Probe func(ctx context.Context, t state.AssignedTask, site sitespec.Site) (failure string)
 	// HasHealthCheck reports whether the container of a task runs, and has a health check. That replaces its
 	// probes, and makes it a server. Optional.
 	HasHealthCheck func(ctx context.Context, taskID string) (bool, error)

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -54,7 +55,7 @@ type node struct {
 	leaderless *worker.Leaderless
 
 	listeners func(context.Context, string) ([]netip.AddrPort, error)
-	probe     func(context.Context, state.AssignedTask, state.Site) string
+	probe     func(context.Context, state.AssignedTask, sitespec.Site) string
 	checked   func(context.Context, string) (bool, error)
 
 	mu      sync.Mutex

@@ -9,7 +9,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // noteProxyLabels points out labels for Traefik or caddy-docker-proxy. It suggests sites only if it understands all of
@@ -175,7 +175,7 @@ func (p *proxyLabels) addRoute(host, path string) bool {
 	if strings.Contains(host, "/") { // for Caddy, that is this one path and nothing below it
 		return false
 	}
-	host, path, err := state.ParseRoute(host + path)
+	host, path, err := sitespec.ParseRoute(host + path)
 	if err == nil && !slices.Contains(p.routes, host+path) {
 		p.routes = append(p.routes, host+path)
 	}

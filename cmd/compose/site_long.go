@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/internal/spelling"
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // The keys of a site in the long form, by the kind of their values. Every key except those in siteRoute stands for an
@@ -26,7 +26,7 @@ var (
 )
 
 // longSite reads a site that is a mapping. It reports each mistake with the path of its value in the mapping.
-func longSite(item map[string]any, report func(err error, path ...string)) (site state.Site) {
+func longSite(item map[string]any, report func(err error, path ...string)) (site sitespec.Site) {
 	for _, key := range slices.Sorted(maps.Keys(item)) {
 		value, option := item[key], strings.ReplaceAll(strings.Replace(key, "headers", "header", 1), "_", "-")
 		set := func(text string, err error, path ...string) {
@@ -86,12 +86,12 @@ func unknownSiteKey(key string) error {
 	return fmt.Errorf("unknown key %q: valid keys are %s", key, strings.Join(keys, ", "))
 }
 
-func setRoute(site *state.Site, key string, value any) error {
+func setRoute(site *sitespec.Site, key string, value any) error {
 	text, err := oneValue(key, value)
 	switch {
 	case err != nil:
 	case key == "path":
-		_, site.Path, err = state.ParseRoute("host/" + strings.TrimPrefix(text, "/"))
+		_, site.Path, err = sitespec.ParseRoute("host/" + strings.TrimPrefix(text, "/"))
 	case key == "port":
 		port, wrong := strconv.ParseUint(text, 10, 16)
 		site.Port = uint16(port)
@@ -101,14 +101,14 @@ func setRoute(site *state.Site, key string, value any) error {
 	case strings.ContainsAny(text, ":/"):
 		err = errors.New("host is only the domain, such as shop.example.org: path and port have their own keys")
 	default:
-		site.Host, _, err = state.ParseRoute(text)
+		site.Host, _, err = sitespec.ParseRoute(text)
 	}
 	return err
 }
 
 // setFlag sets a boolean option of a site. It also accepts Compose's words for booleans, because a variable always
 // expands to a string.
-func setFlag(site *state.Site, key string, value any) error {
+func setFlag(site *sitespec.Site, key string, value any) error {
 	switch strings.ToLower(fmt.Sprint(value)) {
 	case "true", "yes", "y", "on":
 		return site.SetOption(key, "", false)

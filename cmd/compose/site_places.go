@@ -53,7 +53,7 @@ func (p sitePlaces) position(path ...string) string {
 	return p.position(path[:len(path)-1]...)
 }
 
-// optionPositions returns the positions of sites and of the options that a state.SiteError names, by "ROUTE OPTION".
+// optionPositions returns the positions of sites and of the options that a sitespec.SiteError names, by "ROUTE OPTION".
 // A site itself has the option "".
 func optionPositions(byRoute map[string]sitePlaces) map[string]string {
 	at := map[string]string{}

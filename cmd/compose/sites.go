@@ -11,6 +11,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // webKey is the key of a service that declares its sites. Its value is a site in the syntax of --web, a site as a
@@ -29,7 +30,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 		l.errorAbout(at, "%s: deploy.labels has %s, too: keep one of them", webKey, state.LabelWeb)
 		return nil
 	}
-	var sites []state.Site
+	var sites []sitespec.Site
 	places := map[string]sitePlaces{}
 	for i, item := range listOf(value) {
 		before, here := len(l.problems), l.sitePlaces[name][i]
@@ -39,11 +40,11 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 				l.errorAtPlace(place, at, "%s: %s: %w", l.subject(at), webKey, err)
 			}
 		}
-		var site state.Site
+		var site sitespec.Site
 		var err error
 		switch item := item.(type) {
 		case string:
-			site, err = state.ParseSite(item)
+			site, err = sitespec.ParseSite(item)
 		case map[string]any:
 			here.checkCommas(item, report)
 			site = longSite(item, report)
@@ -59,7 +60,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 		}
 		site = withSwarmSecrets(l, site, report)
 		if first := places[site.Route()]; first[inList].node != nil && first[inList] == here[inList] {
-			was := sites[slices.IndexFunc(sites, func(o state.Site) bool { return o.Route() == site.Route() })]
+			was := sites[slices.IndexFunc(sites, func(o sitespec.Site) bool { return o.Route() == site.Route() })]
 			twice := fmt.Sprintf("site %s is listed twice, at %s and %s", site.Route(),
 				strings.TrimSuffix(first.position(), ": "), strings.TrimSuffix(here.position(), ": "))
 			checksClients := was.Auth != "" || was.Allow != "" || was.AuthURL != "" || was.Rate != ""
@@ -70,11 +71,11 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 				report(fmt.Errorf("%s, and only the second would take effect: put all options in one entry", twice))
 			}
 		}
-		sites = state.MergeSites(sites, site)
+		sites = sitespec.MergeSites(sites, site)
 		places[site.Route()] = here
 	}
 	if len(sites) > 0 {
-		labels[state.LabelWeb] = state.FormatSites(sites)
+		labels[state.LabelWeb] = sitespec.FormatSites(sites)
 	}
 	return optionPositions(places)
 }
@@ -109,7 +110,7 @@ func siteList(sites []string) string {
 }
 
 // withSwarmSecrets replaces the keys of a site's secrets by their names in the swarm.
-func withSwarmSecrets(l *load, site state.Site, report func(error, ...string)) state.Site {
+func withSwarmSecrets(l *load, site sitespec.Site, report func(error, ...string)) sitespec.Site {
 	for _, use := range [][2]string{{"auth", site.Auth}, {"cert", site.Cert}, {"key", site.Key}} {
 		if _, there := l.project.Secrets[use[1]]; !there && use[1] != "" {
 			report(fmt.Errorf("secret %s is not defined: add it to the top-level secrets", use[1]),
@@ -118,7 +119,7 @@ func withSwarmSecrets(l *load, site state.Site, report func(error, ...string)) s
 	}
 	for _, s := range l.stack.Secrets {
 		if s.Key == site.Auth && len(s.Spec.Data) > 0 {
-			if _, err := state.ParseUsers(s.Spec.Data); err != nil {
+			if _, err := sitespec.ParseUsers(s.Spec.Data); err != nil {
 				report(fmt.Errorf("secret %s: %w", s.Key, err), "auth")
 			}
 		}

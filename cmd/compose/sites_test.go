@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // sitesIn loads files 0.yaml, 1.yaml, …, and returns the first service's sites and the notes, or the error.
@@ -191,7 +192,7 @@ func TestSitesOfTheManual(t *testing.T) {
 	for _, block := range blocks {
 		text, _, _ := strings.Cut(block, "```")
 		sites := sitesIn(t, text)
-		if _, err := state.ParseSites(sites); err != nil {
+		if _, err := sitespec.ParseSites(sites); err != nil {
 			t.Errorf("%s\n%s", text, sites)
 		}
 		got += sites + " "

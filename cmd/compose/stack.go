@@ -66,7 +66,7 @@ type Service struct {
 	// InvalidDevices has the entries of the key devices that cannot work on any node, each with the reason. It is set
 	// only for Source.Adapt, which reports them. Without that, they get a note.
 	InvalidDevices map[string]string
-	// SitesAt has the positions of the sites, as "compose.yaml:12: ", by "ROUTE OPTION" of a state.SiteError.
+	// SitesAt has the positions of the sites, as "compose.yaml:12: ", by "ROUTE OPTION" of a sitespec.SiteError.
 	SitesAt map[string]string
 	// BacksUpAll is set if the user has asked for a backup of all the service's data.
 	BacksUpAll bool

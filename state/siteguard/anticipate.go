@@ -3,7 +3,7 @@ package siteguard
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Anticipate corrects one step of a stack's deploy, from before to after, so that its paths have the guards of the
@@ -44,7 +44,7 @@ func Anticipate(before, after, target Swarm, change Change, stack string) Swarm 
 }
 
 // inheritEarly gives a site the guards that its route will have from its own stack, and does not have yet.
-func inheritEarly(site *state.Site, is, will *Route) {
+func inheritEarly(site *sitespec.Site, is, will *Route) {
 	for _, g := range guards {
 		if from := g.source(will.Guards); from != nil && from.Stack == is.Stack && !is.has(g) {
 			g.copy(site, from.Site)
@@ -55,7 +55,7 @@ func inheritEarly(site *state.Site, is, will *Route) {
 // isGuardedInPassing reports whether a path would get a guard in a step, or be made to keep one, that it will not have
 // in the end. was has served its URL before the step, and may be nil.
 func isGuardedInPassing(was, is, will *Route) bool {
-	if will.inherits() || will.Guards.Exempt || will.Guards.Clients != state.AnyClients {
+	if will.inherits() || will.Guards.Exempt || will.Guards.Clients != sitespec.AnyClients {
 		return false
 	}
 

@@ -1,5 +1,5 @@
 // Package siteguard decides what a change of sites does to their guards: the options allow, auth and auth-url.
-// state.GuardsOf says which guards apply at one moment, and this package compares two moments.
+// sitespec.GuardsOf says which guards apply at one moment, and this package compares two moments.
 //
 // The rule is about URLs, so it covers every way to lose a guard: a dropped option, a removed site above a path, a
 // removed path whose requests fall to a wider site, a route that moves to another service, and a redirect.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Keep returns after with the guards that it would lose. It changes only the sites of the services that mayChange
@@ -103,7 +103,7 @@ func (k keeper) add(l Loss) {
 	}
 
 	s := k.after.Services[l.Now.Service]
-	s.Sites = state.MergeSites(slices.Clone(s.Sites), site)
+	s.Sites = sitespec.MergeSites(slices.Clone(s.Sites), site)
 	k.after.Services[l.Now.Service] = s
 }
 
@@ -114,11 +114,11 @@ func (k keeper) revert(l Loss) {
 			continue
 		}
 
-		isAbove := func(site state.Site) bool { return covers(site.Host, site.Path, l) }
+		isAbove := func(site sitespec.Site) bool { return covers(site.Host, site.Path, l) }
 		sites := slices.DeleteFunc(slices.Clone(s.Sites), isAbove)
 		for _, was := range k.before.Services[name].Sites {
 			if isAbove(was) {
-				was.Default = was.Default && slices.ContainsFunc(s.Sites, func(o state.Site) bool {
+				was.Default = was.Default && slices.ContainsFunc(s.Sites, func(o sitespec.Site) bool {
 					return o.Default && o.Host == was.Host // another host may be the default by now
 				})
 				sites = append(sites, was)

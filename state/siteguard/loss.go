@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Change is the kind of a change. It decides what counts as a loss.
@@ -156,7 +156,7 @@ func (l Loss) Options() string {
 }
 
 // Source returns the site that had the first of the lost guards.
-func (l Loss) Source() *state.ServiceSite {
+func (l Loss) Source() *sitespec.ServiceSite {
 	if l.guards == nil {
 		return &l.Was.ServiceSite
 	}
@@ -165,7 +165,7 @@ func (l Loss) Source() *state.ServiceSite {
 
 // publicLine returns a site with the option public. It leaves out the options that a Compose file writes differently,
 // or that may be long.
-func publicLine(s state.Site) string {
+func publicLine(s sitespec.Site) string {
 	short := s.WithSecrets(func(string) string { return "" })
 	short.Headers, short.RequestHeaders = "", ""
 	short.AuthURL, short.AuthHeaders = "", ""
@@ -179,7 +179,7 @@ func publicLine(s state.Site) string {
 }
 
 // siteAt returns a site for exactly the URL of a loss, which serves it as the wider site Now does.
-func siteAt(l Loss) state.Site {
+func siteAt(l Loss) sitespec.Site {
 	s := *l.Now.Site
 	s.Host, s.Path = l.Host, l.Path
 	s.Default, s.Strip, s.Standby = false, false, false

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Err returns the refusal of the change, which names the remedy.
@@ -47,11 +47,11 @@ func (l Loss) refusal(how func(line string) string) error {
 	if opensToInternet(site) {
 		text += ". That keeps it private; without allow, public also opens it to the internet"
 	}
-	return &state.SiteError{Route: l.Now.Route(), Err: errors.New(text)}
+	return &sitespec.SiteError{Route: l.Now.Route(), Err: errors.New(text)}
 }
 
 // line returns the site that accepts the loss, and opens no private domain.
-func (l Loss) line(s state.Site) string {
+func (l Loss) line(s sitespec.Site) string {
 	if opensToInternet(s) {
 		s = keptPrivate(s, l.pools)
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // OpenRoutes returns the routes that admit more clients than they would by today's rules, sorted. They become
@@ -19,7 +19,7 @@ func (sw Swarm) OpenRoutes() (routes []string) {
 
 // OpenSite is a site that admits more clients than a new one would.
 type OpenSite struct {
-	state.ServiceSite
+	sitespec.ServiceSite
 	// Why says whom it admits, and what to add. It continues a sentence that begins with the site.
 	Why reason.Message
 }
@@ -71,7 +71,7 @@ func whyOpen(is, closed *Route) reason.Message {
 
 // Err returns the refusal to deploy the site as it is.
 func (o OpenSite) Err() error {
-	return &state.SiteError{Route: o.Route(), Err: reason.Errorf("site %s %s", o.Route(), o.Why)}
+	return &sitespec.SiteError{Route: o.Route(), Err: reason.Errorf("site %s %s", o.Route(), o.Why)}
 }
 
 // OpenAfter returns the routes that stay in state.Cluster.OpenRoutes after a change.

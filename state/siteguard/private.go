@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // The option public has two effects on a private domain: it removes a guard, and it admits the internet. A user who
@@ -18,13 +18,13 @@ var (
 )
 
 // clientsOf returns the clients that a host admits without a guard or the option public.
-func clientsOf(host string) state.Clients {
-	return state.GuardsOf([]state.ServiceSite{{Site: &state.Site{Host: host}}})[0].Clients
+func clientsOf(host string) sitespec.Clients {
+	return sitespec.GuardsOf([]sitespec.ServiceSite{{Site: &sitespec.Site{Host: host}}})[0].Clients
 }
 
 // hasPrivateSites reports whether any site has a private domain.
 func (sw Swarm) hasPrivateSites() bool {
-	isPrivate := func(s state.Site) bool { return clientsOf(s.Host) != state.AnyClients }
+	isPrivate := func(s sitespec.Site) bool { return clientsOf(s.Host) != sitespec.AnyClients }
 	for _, s := range sw.Services {
 		if slices.ContainsFunc(s.Sites, isPrivate) {
 			return true
@@ -39,20 +39,20 @@ func (c comparison) losesPrivacy(l Loss) bool {
 		return false
 	}
 
-	isOpened := l.Now.Public && !l.Now.Guards.Any() && clientsOf(l.Now.Host) != state.AnyClients
-	return isOpened && l.Was.Guards.Clients != state.AnyClients
+	isOpened := l.Now.Public && !l.Now.Guards.Any() && clientsOf(l.Now.Host) != sitespec.AnyClients
+	return isOpened && l.Was.Guards.Clients != sitespec.AnyClients
 }
 
 // opensToInternet reports whether the option public would do more to a site than remove the guards that it inherits.
-func opensToInternet(s state.Site) bool {
-	return clientsOf(s.Host) != state.AnyClients && !IsGuarded(s)
+func opensToInternet(s sitespec.Site) bool {
+	return clientsOf(s.Host) != sitespec.AnyClients && !IsGuarded(s)
 }
 
 // keptPrivate returns a site whose option allow stands in for its private domain. It names the pools, because only
 // they admit tasks.
-func keptPrivate(s state.Site, pools []netip.Prefix) state.Site {
+func keptPrivate(s sitespec.Site, pools []netip.Prefix) sitespec.Site {
 	ranges := slices.Clone(loopbackRanges)
-	if clientsOf(s.Host) == state.PrivateClients {
+	if clientsOf(s.Host) == sitespec.PrivateClients {
 		ranges = append(ranges, privateRanges...)
 	}
 	for _, pool := range pools {
@@ -61,6 +61,6 @@ func keptPrivate(s state.Site, pools []netip.Prefix) state.Site {
 		}
 	}
 
-	s.Allow = state.Lines(strings.Join(ranges, "\n"))
+	s.Allow = sitespec.Lines(strings.Join(ranges, "\n"))
 	return s
 }

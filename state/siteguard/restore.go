@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Restore is Keep for a rollback from now to after, which also keeps webhooks open: a path that is public now, and
@@ -27,7 +27,7 @@ func Restore(now, earlier, after Swarm, mayChange func(service string) bool) Swa
 		}
 		if site, isNeeded := publicSite(was, is, will); isNeeded {
 			s := after.Services[will.Service]
-			s.Sites = state.MergeSites(slices.Clone(s.Sites), site)
+			s.Sites = sitespec.MergeSites(slices.Clone(s.Sites), site)
 			after.Services[will.Service] = s
 		}
 	}
@@ -37,9 +37,9 @@ func Restore(now, earlier, after Swarm, mayChange func(service string) bool) Swa
 
 // publicSite returns the site that keeps a public path open, if a rollback would close it only by a guard that it
 // keeps. was, is and will serve the path in the earlier version, now, and after the rollback.
-func publicSite(was, is, will *Route) (_ state.Site, isNeeded bool) {
+func publicSite(was, is, will *Route) (_ sitespec.Site, isNeeded bool) {
 	if was.Service != will.Service || was.Host != is.Host || was.inherits() {
-		return state.Site{}, false
+		return sitespec.Site{}, false
 	}
 
 	if will.Route() == is.Route() {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // parse reads services such as "web: a.test:80 a.test/x:80; other/api: a.test/api:80". Their stack is s, unless the
@@ -16,7 +16,7 @@ func parse(t *testing.T, text string) Swarm {
 	sw := Swarm{Services: map[string]Service{}, Inherits: true}
 	for line := range strings.SplitSeq(text, "; ") {
 		name, label, _ := strings.Cut(line, ": ")
-		sites, err := state.ParseSites(label)
+		sites, err := sitespec.ParseSites(label)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +33,7 @@ func parse(t *testing.T, text string) Swarm {
 func format(sw Swarm) string {
 	var lines []string
 	for _, name := range slices.Sorted(maps.Keys(sw.Services)) {
-		lines = append(lines, name+": "+state.FormatSites(sw.Services[name].Sites))
+		lines = append(lines, name+": "+sitespec.FormatSites(sw.Services[name].Sites))
 	}
 	return strings.Join(lines, "; ")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // Swarm has the sites of a swarm at one moment. Its methods never change it.
@@ -25,7 +26,7 @@ type Swarm struct {
 // Service has the sites of a service. ID is "" for one that does not exist yet.
 type Service struct {
 	ID, Stack string
-	Sites     []state.Site
+	Sites     []sitespec.Site
 }
 
 // Of returns the sites in a view.
@@ -82,10 +83,10 @@ func (sw Swarm) HasGuards() bool {
 }
 
 // IsGuarded reports whether a site has a guard of its own.
-func IsGuarded(s state.Site) bool { return s.Allow != "" || s.Auth != "" || s.AuthURL != "" }
+func IsGuarded(s sitespec.Site) bool { return s.Allow != "" || s.Auth != "" || s.AuthURL != "" }
 
 // SetSites replaces the sites of a spec. It copies the map of labels first, because that map may be shared.
-func SetSites(spec *swarm.ServiceSpec, sites []state.Site) {
+func SetSites(spec *swarm.ServiceSpec, sites []sitespec.Site) {
 	if slices.Equal(sites, state.SitesOf(spec.Labels)) {
 		return
 	}
@@ -94,26 +95,26 @@ func SetSites(spec *swarm.ServiceSpec, sites []state.Site) {
 	maps.Copy(labels, spec.Labels)
 	delete(labels, state.LabelWeb)
 	if len(sites) > 0 {
-		labels[state.LabelWeb] = state.FormatSites(sites)
+		labels[state.LabelWeb] = sitespec.FormatSites(sites)
 	}
 	spec.Labels = labels
 }
 
 // Route is a site that serves its route, with the guards that apply to it.
 type Route struct {
-	state.ServiceSite
-	Guards state.Guards
+	sitespec.ServiceSite
+	Guards sitespec.Guards
 }
 
 // Routes returns the served sites, by their routes.
 func (sw Swarm) Routes() map[string]*Route {
-	var served []state.ServiceSite
+	var served []sitespec.ServiceSite
 	index := map[string]int{}
 	for _, name := range slices.Sorted(maps.Keys(sw.Services)) {
 		service := sw.Services[name]
 		for i, site := range service.Sites {
 			_, isOpen := slices.BinarySearch(sw.Open, site.Route())
-			s := state.ServiceSite{
+			s := sitespec.ServiceSite{
 				Service: name, Site: &service.Sites[i], Stack: service.Stack, Legacy: isOpen || !sw.Inherits,
 			}
 
@@ -129,7 +130,7 @@ func (sw Swarm) Routes() map[string]*Route {
 	}
 
 	routes := make(map[string]*Route, len(served))
-	for i, guards := range state.GuardsOf(served) {
+	for i, guards := range sitespec.GuardsOf(served) {
 		routes[served[i].Route()] = &Route{ServiceSite: served[i], Guards: guards}
 	}
 	return routes
@@ -184,26 +185,26 @@ func (t table) find(name, path string) *Route {
 type guard struct {
 	option string
 	// source returns the site whose option applies, or nil.
-	source func(state.Guards) *state.ServiceSite
+	source func(sitespec.Guards) *sitespec.ServiceSite
 	// copy gives a site the option of another.
-	copy func(to, from *state.Site)
+	copy func(to, from *sitespec.Site)
 }
 
 var (
 	allow = &guard{
 		option: "allow",
-		source: func(g state.Guards) *state.ServiceSite { return g.Allow },
-		copy:   func(to, from *state.Site) { to.Allow = from.Allow },
+		source: func(g sitespec.Guards) *sitespec.ServiceSite { return g.Allow },
+		copy:   func(to, from *sitespec.Site) { to.Allow = from.Allow },
 	}
 	auth = &guard{
 		option: "auth",
-		source: func(g state.Guards) *state.ServiceSite { return g.Auth },
-		copy:   func(to, from *state.Site) { to.Auth = from.Auth },
+		source: func(g sitespec.Guards) *sitespec.ServiceSite { return g.Auth },
+		copy:   func(to, from *sitespec.Site) { to.Auth = from.Auth },
 	}
 	authURL = &guard{
 		option: "auth-url",
-		source: func(g state.Guards) *state.ServiceSite { return g.AuthURL },
-		copy: func(to, from *state.Site) {
+		source: func(g sitespec.Guards) *sitespec.ServiceSite { return g.AuthURL },
+		copy: func(to, from *sitespec.Site) {
 			to.AuthURL = from.AuthURL
 			to.AuthHeaders = from.AuthHeaders
 		},
@@ -236,9 +237,9 @@ func (r *Route) Access() map[string]string {
 	switch {
 	case r.Public:
 		word = "public"
-	case r.Guards.Clients == state.PrivateClients:
+	case r.Guards.Clients == sitespec.PrivateClients:
 		word = "private"
-	case r.Guards.Clients == state.LocalClients:
+	case r.Guards.Clients == sitespec.LocalClients:
 		word = "local"
 	default:
 		return r.Sources()

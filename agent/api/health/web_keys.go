@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // keyProblems finds a swarm whose HTTPS would end with one node, although another one is up. It is only a note, since
@@ -22,7 +23,7 @@ func keyProblems(nodes []swarm.Node, services []swarm.Service) []Problem {
 		}
 	}
 	if len(holders) != 1 || len(others) == 0 || !slices.ContainsFunc(services, func(s swarm.Service) bool {
-		return slices.ContainsFunc(state.SitesOf(s.Spec.Labels), func(site state.Site) bool { return !site.HTTP })
+		return slices.ContainsFunc(state.SitesOf(s.Spec.Labels), func(site sitespec.Site) bool { return !site.HTTP })
 	}) {
 		return nil
 	}

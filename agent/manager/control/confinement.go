@@ -12,7 +12,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // A service records the state.Confinement of its stack's deployers whenever it is created or updated, and whenever a
@@ -51,7 +53,7 @@ func checkScopeConstraints(s *state.Scope) error {
 	if s == nil {
 		return nil
 	}
-	if err := sched.CheckConstraints(s.Confinement.Constraints); err != nil {
+	if err := constraint.Check(s.Confinement.Constraints); err != nil {
 		return apierr.Invalid("%w", err)
 	}
 	return nil
@@ -76,7 +78,7 @@ func reviewConfinement(v state.View, users []state.User, force bool, scopes ...*
 	if len(replaced) > 0 && !force {
 		return nil, apierr.Conflict("these limits would replace the tasks of %s. A task whose volume is on an "+
 			"excluded node does not start until you move the volume: accept that with --force",
-			state.Clip(strings.Join(replaced, ", "), 1000))
+			reason.Clip(strings.Join(replaced, ", "), 1000))
 	}
 	if why := whyNoNode(v, scopes[len(scopes)-1].Confinement); why != "" {
 		return []string{"warning: " + why + ", so the tasks of the deployer's stacks cannot start"}, nil

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -265,7 +266,7 @@ func lastLog(ctx context.Context, c Cluster, t *state.Task) (lines []string) {
 	defer stream.Close()
 	defer context.AfterFunc(ctx, func() { stream.Close() })()
 	_ = logs.Each(logs.Records(io.LimitReader(stream, deploy.MaxLogBytes), tty), func(l logs.Line) error {
-		lines = append(lines, state.Clip(string(bytes.TrimRight(l.Text, "\r\n")), lastLineBytes))
+		lines = append(lines, reason.Clip(string(bytes.TrimRight(l.Text, "\r\n")), lastLineBytes))
 		return nil
 	})
 	return deploy.LastLines(lines)

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const maxStackName = 255
@@ -83,7 +84,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 	if err := b.checkLostPorts(req); err != nil {
 		return p, err
 	}
-	req.Origin = state.Clip(req.Origin, 64)
+	req.Origin = reason.Clip(req.Origin, 64)
 	withdraw := func() {}
 	dropEntryReasons(req.Services)
 	for i := range req.Services {
@@ -177,7 +178,7 @@ func checkRequest(stack string, req api.DeployRequest) error {
 	for i, l := range req.Listed {
 		if l.Name != req.Services[i].Spec.Name || earlier[l.Name] {
 			return apierr.Invalid("service %s is listed twice, or in another place than its spec",
-				state.Clip(l.Name, 64))
+				reason.Clip(l.Name, 64))
 		}
 		if _, err := validate.RegistryAuth(l.Login); err != nil {
 			return err
@@ -186,7 +187,7 @@ func checkRequest(stack string, req api.DeployRequest) error {
 			known := slices.Contains([]string{deploy.Started, deploy.Healthy, deploy.Completed}, c.Is)
 			if !earlier[c.Service] || !known {
 				return apierr.Invalid("service %s can only depend on an earlier service, with a condition of Compose",
-					state.Clip(l.Name, 64))
+					reason.Clip(l.Name, 64))
 			}
 		}
 		earlier[l.Name] = true
@@ -209,7 +210,7 @@ func checkEntry(stack string, services []state.DeployedService) error {
 		c := s.Spec.TaskTemplate.ContainerSpec
 		wellFormed := c != nil && !slices.Contains(c.Secrets, nil) && !slices.Contains(c.Configs, nil)
 		if !wellFormed || s.Spec.Labels[state.LabelStack] != stack {
-			return apierr.Invalid("service %s is not a service of stack %s", state.Clip(s.Spec.Name, 64), stack)
+			return apierr.Invalid("service %s is not a service of stack %s", reason.Clip(s.Spec.Name, 64), stack)
 		}
 	}
 	return nil

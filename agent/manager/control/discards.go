@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -123,7 +124,7 @@ func (b *Backend) discard(ctx context.Context, c Cluster, nodeID string, d state
 	next := d
 	next.Done, next.Err = err == nil && len(answer.Users) == 0, ""
 	if err != nil {
-		next.Err = state.Clip(err.Error(), maxDiscardError)
+		next.Err = reason.Clip(err.Error(), maxDiscardError)
 	}
 	if next == d || ctx.Err() != nil {
 		return nil

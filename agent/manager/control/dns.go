@@ -8,6 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // checkDNSProvider refuses a changed DNS credential that cannot work, and the removal of one that sites need.
@@ -68,11 +69,11 @@ func checkDNSSites(v state.View, s *state.Service) error {
 		if v.DNSProvider().Secret == "" {
 			err := apierr.Invalid("site %s: the option dns needs a DNS provider: put its API token into a secret, and "+
 				"run `%s` (or SERVER:SECRET with a TSIG key)", site.Route(), state.SetDNSProvider)
-			return &state.SiteError{Route: site.Route(), Option: "dns", Err: err}
+			return &sitespec.SiteError{Route: site.Route(), Option: "dns", Err: err}
 		}
 	}
 	if len(hosts) > 0 {
-		v.ServedSites(func(other *state.Service, site state.Site) {
+		v.ServedSites(func(other *state.Service, site sitespec.Site) {
 			if site.DNS && other.ID != s.ID {
 				hosts[site.Host] = true
 			}

@@ -22,8 +22,7 @@
 //	                  certificates
 //	deployers         scope.go limits what they see, and scope_guard.go what they change; scope_images.go;
 //	                  confinement.go: the nodes and memory of their stacks
-//	shared            lookup.go finds objects by ID or name; errors.go has Docker's texts; event_buffer.go turns
-//	                  commits into events
+//	shared            lookup.go finds objects by ID or name; errors.go has Docker's texts
 //
 // Its subpackages:
 //
@@ -41,5 +40,5 @@
 // (agent/manager/dispatch and agent/rpc do that, behind Cluster).
 //
 // Everything exported is safe for concurrent use. A log stream has a goroutine for each task, which ends with the
-// request. Only EventBuffer and RunDeploys have state.
+// request. Only RunDeploys has state.
 package control

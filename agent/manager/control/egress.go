@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // This file checks a service's egress list. Nodes enforce the list, and egress_refusals.go asks them what they have
@@ -61,5 +62,5 @@ func confinedEgressWarning(s *state.Service) []string {
 		return nil
 	}
 	return warnings(fmt.Sprintf("service %s cannot reach %s: an admin has confined this stack to public addresses",
-		s.Spec.Name, state.Clip(strings.Join(private, ", "), 200)))
+		s.Spec.Name, reason.Clip(strings.Join(private, ", "), 200)))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // createFiles makes a files task, through which `meshswarm cp` reaches the volumes of a replica that does not run.
@@ -47,7 +48,7 @@ func findReplica(v state.View, s *state.Service, replica string) (state.Place, e
 	}
 	slot, err := strconv.Atoi(replica)
 	if err != nil || slot < 1 || !hasHadSlot(v, s, slot) {
-		return state.Place{}, apierr.Invalid("service %s has no replica %s", s.Spec.Name, state.Clip(replica, 64))
+		return state.Place{}, apierr.Invalid("service %s has no replica %s", s.Spec.Name, reason.Clip(replica, 64))
 	}
 	return state.Place{Slot: slot}, nil
 }
@@ -64,7 +65,7 @@ func findGlobalReplica(v state.View, s *state.Service, node string) (state.Place
 	if node == "" {
 		return state.Place{}, apierr.Conflict("service %s has had no task on any node", s.Spec.Name)
 	}
-	return state.Place{}, apierr.Invalid("service %s has had no task on node %s", s.Spec.Name, state.Clip(node, 64))
+	return state.Place{}, apierr.Invalid("service %s has had no task on node %s", s.Spec.Name, reason.Clip(node, 64))
 }
 
 // hasHadSlot reports whether a slot is the first, or has left a task or data.

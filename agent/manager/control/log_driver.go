@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // checkDefaultLogDriver refuses a change of the swarm's default log driver to one that no node has, because every new
@@ -32,7 +33,7 @@ func checkDefaultLogDriver(v state.View, old, wanted *swarm.Driver) error {
 	}
 	slices.Sort(available)
 	return apierr.Invalid("no node has the log driver %s, so no new task could start: choose one of %s, or feed a "+
-		"collector with `meshswarm logs --all --follow --format json`", state.Clip(name, 64),
+		"collector with `meshswarm logs --all --follow --format json`", reason.Clip(name, 64),
 		strings.Join(slices.Compact(available), ", "))
 }
 

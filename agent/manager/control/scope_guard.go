@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // opGuard checks the ops of a deployer's change, whichever handler has made them. v is the whole swarm.
@@ -168,7 +169,7 @@ const maxDenials = 100
 func denialError(denials []api.Denial) error {
 	var lines []string
 	for _, d := range denials[:min(len(denials), maxDenials)] {
-		where := fmt.Sprintf("%s %s", d.Kind, state.Clip(d.Name, 64))
+		where := fmt.Sprintf("%s %s", d.Kind, reason.Clip(d.Name, 64))
 		if d.Key != "" {
 			where += ": " + d.Key
 		}

@@ -16,10 +16,11 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // claimedSites returns the sites of a service, and those that a rollback of its present update would bring back.
-func claimedSites(s *state.Service) []state.Site {
+func claimedSites(s *state.Service) []sitespec.Site {
 	sites := s.Sites()
 	if visibleService(s) && updating(s) && s.PreviousSpec != nil {
 		sites = append(sites, state.SitesOf(s.PreviousSpec.Labels)...)
@@ -36,7 +37,7 @@ func handsOver(next, old swarm.ServiceSpec) bool {
 			for i := range sites {
 				sites[i].Standby = false
 			}
-			s.Labels[state.LabelWeb] = state.FormatSites(sites)
+			s.Labels[state.LabelWeb] = sitespec.FormatSites(sites)
 		}
 	}
 	return state.SameJSON(next, old)
@@ -72,9 +73,9 @@ func checkSites(v state.View, s *state.Service, dryRun bool) error {
 }
 
 // invalidSite refuses a site because of an option, or as a whole if option is "".
-func invalidSite(site state.Site, option string, why error) error {
+func invalidSite(site sitespec.Site, option string, why error) error {
 	err := apierr.Invalid("site %s: %w", site.Route(), why)
-	return &state.SiteError{Route: site.Route(), Option: option, Err: err}
+	return &sitespec.SiteError{Route: site.Route(), Option: option, Err: err}
 }
 
 func checkSiteSecret(s *state.Secret, auth, dryRun bool) error {
@@ -86,15 +87,15 @@ func checkSiteSecret(s *state.Secret, auth, dryRun bool) error {
 	case !auth, dryRun && slices.Equal(s.Spec.Data, placeholderContent(nil, nil)):
 		return nil
 	}
-	_, err := state.ParseUsers(s.Spec.Data)
+	_, err := sitespec.ParseUsers(s.Spec.Data)
 	return err
 }
 
 // checkRoutes refuses a route that another service has, unless one of them is on standby, and two own certificates
 // for one host.
-func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
-	routes, certs := map[string]state.Site{}, map[string]state.Site{}
-	sameCert := func(site state.Site, owner *state.Service) error {
+func checkRoutes(v state.View, s *state.Service, sites []sitespec.Site) error {
+	routes, certs := map[string]sitespec.Site{}, map[string]sitespec.Site{}
+	sameCert := func(site sitespec.Site, owner *state.Service) error {
 		own, ok := certs[site.Host]
 		if !ok || site.Cert == "" {
 			return nil
@@ -139,7 +140,7 @@ func takenBy(s *state.Service) error {
 
 // takenSiteRemedy says what to do about a site that the service other already has. If other belongs to another stack,
 // the stack of s is probably a staging stack, and must not take its site.
-func takenSiteRemedy(s, other *state.Service, site state.Site) string {
+func takenSiteRemedy(s, other *state.Service, site sitespec.Site) string {
 	stack, theirs := s.Spec.Labels[state.LabelStack], other.Spec.Labels[state.LabelStack]
 	if stack != "" && theirs != "" && stack != theirs {
 		return "give stack " + stack + " another domain, for example with `x-web: ${DOMAIN}:PORT` and --env-file"
@@ -257,7 +258,7 @@ func siteWarnings(v state.View, s, old *state.Service) []string {
 }
 
 // siteWith returns a site of a service that uses a secret or config, if there is one.
-func siteWith(s *state.Service, o state.Content) (found state.Site, ok bool) {
+func siteWith(s *state.Service, o state.Content) (found sitespec.Site, ok bool) {
 	if o.Kind() != state.KindSecret {
 		return found, false
 	}
@@ -281,7 +282,7 @@ func checkRotatedUsers(v state.View, old state.Content, data []byte) error {
 	}
 	for _, s := range v.Services() {
 		if site, ok := siteWith(s, old); ok && strings.EqualFold(site.Auth, old.Annotations().Name) {
-			if _, err := state.ParseUsers(data); err != nil {
+			if _, err := sitespec.ParseUsers(data); err != nil {
 				return apierr.Invalid("secret %s has the users of site %s: %w", site.Auth, site.Route(), err)
 			}
 		}

@@ -6,16 +6,17 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // checkDefaultHost refuses the site option "default" on a second host. It ignores the other services of the same stack,
 // because a deploy may move the option between them in any order; the command checks the final state instead.
-func checkDefaultHost(v state.View, s *state.Service, sites []state.Site) error {
-	i := slices.IndexFunc(sites, func(site state.Site) bool { return site.Default })
+func checkDefaultHost(v state.View, s *state.Service, sites []sitespec.Site) error {
+	i := slices.IndexFunc(sites, func(site sitespec.Site) bool { return site.Default })
 	if i < 0 {
 		return nil
 	}
-	claims := map[*state.Service][]state.Site{s: sites}
+	claims := map[*state.Service][]sitespec.Site{s: sites}
 	stack := s.Spec.Labels[state.LabelStack]
 	for _, other := range v.Services() {
 		if other.ID != s.ID && (stack == "" || other.Spec.Labels[state.LabelStack] != stack) {
@@ -27,7 +28,7 @@ func checkDefaultHost(v state.View, s *state.Service, sites []state.Site) error 
 			if site.Default && site.Host != sites[i].Host {
 				err := apierr.Conflict("site %s cannot have the option default, because site %s of service %s has "+
 					"it: only one host can be the default", sites[i].Route(), site.Route(), service.Spec.Name)
-				return &state.SiteError{Route: sites[i].Route(), Option: "default", Err: err}
+				return &sitespec.SiteError{Route: sites[i].Route(), Option: "default", Err: err}
 			}
 		}
 	}
@@ -37,7 +38,7 @@ func checkDefaultHost(v state.View, s *state.Service, sites []state.Site) error 
 // keyWarnings warns, when the swarm gets its first HTTPS site, if only one of several nodes has the TLS keys.
 func keyWarnings(v state.View, s *state.Service) []string {
 	secure := func(s *state.Service) bool {
-		return slices.ContainsFunc(s.Sites(), func(site state.Site) bool { return !site.HTTP })
+		return slices.ContainsFunc(s.Sites(), func(site sitespec.Site) bool { return !site.HTTP })
 	}
 	if !secure(s) || slices.ContainsFunc(v.Services(), secure) {
 		return nil

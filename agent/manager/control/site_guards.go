@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // This file makes sure that no change takes a guard from a URL, unless its site has the option public. It works on the
@@ -261,7 +262,7 @@ func (b *Backend) setSites(a deploy.Action) error {
 
 // withSites returns a service with other sites. That is no update: one in progress goes on, and the previous spec
 // stays.
-func withSites(v state.View, old *state.Service, sites []state.Site) *state.Service {
+func withSites(v state.View, old *state.Service, sites []sitespec.Site) *state.Service {
 	s := old.Clone()
 	siteguard.SetSites(&s.Spec, sites)
 	s.KeepPorts(old, revisionsOf(v, old))

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // TestGuardsModel makes random deploys, rollbacks, updates and removals, as our command and Docker's do. After each
@@ -115,7 +116,7 @@ func (m *guardsModel) deploy() {
 		for _, want := range request.Services {
 			got := m.store.View().ServiceByName(want.Spec.Name).Sites()
 			if !slices.Equal(got, state.SitesOf(want.Spec.Labels)) {
-				m.t.Errorf("service %s has the sites %s after its deploy", want.Spec.Name, state.FormatSites(got))
+				m.t.Errorf("service %s has the sites %s after its deploy", want.Spec.Name, sitespec.FormatSites(got))
 			}
 		}
 		return
@@ -136,7 +137,7 @@ func (m *guardsModel) randomFile() string {
 	taken := m.store.View().ServiceByName("other").Sites()
 	for _, pattern := range modelRoutes {
 		route := fmt.Sprintf(pattern, m.domain)
-		isTaken := slices.ContainsFunc(taken, func(s state.Site) bool { return s.Route() == route })
+		isTaken := slices.ContainsFunc(taken, func(s sitespec.Site) bool { return s.Route() == route })
 		if !isTaken && m.rand.IntN(4) > 0 {
 			lines[m.rand.IntN(len(lines))] += " site=" + route + pick(m, modelOptions) + ",http"
 		}
@@ -147,7 +148,7 @@ func (m *guardsModel) randomFile() string {
 // update adds, replaces or removes a site of a service, which it creates if need be. The service "other" is in another
 // stack. An update may fail, and be rolled back by the scheduler.
 func (m *guardsModel) update(client *Backend, name string) {
-	site, err := state.ParseSite(fmt.Sprintf(pick(m, modelRoutes), m.domain) + pick(m, modelOptions) + ",http")
+	site, err := sitespec.ParseSite(fmt.Sprintf(pick(m, modelRoutes), m.domain) + pick(m, modelOptions) + ",http")
 	m.must(err)
 
 	s, err := client.GetService(name, false)
@@ -166,7 +167,7 @@ func (m *guardsModel) update(client *Backend, name string) {
 	if len(sites) > 0 && m.rand.IntN(3) == 0 {
 		siteguard.SetSites(&spec, sites[1:])
 	} else {
-		siteguard.SetSites(&spec, state.MergeSites(sites, site))
+		siteguard.SetSites(&spec, sitespec.MergeSites(sites, site))
 	}
 
 	fails := m.rand.IntN(3) == 0
@@ -213,7 +214,7 @@ func (m *guardsModel) checkStillPrivate(before []servedURL) {
 // servedURL is what a node does with the requests for a URL. site is nil if it has none.
 type servedURL struct {
 	url       string
-	site      *state.ServiceSite
+	site      *sitespec.ServiceSite
 	guards    []string
 	isPrivate bool
 	// isBelowWildcard is set if the URL's host has sites of its own, but no whole one.
@@ -236,21 +237,21 @@ func (was servedURL) opensTo(now servedURL) bool {
 
 // serveURLs finds the sites of some URLs in the assignments of a node, without package siteguard.
 func (m *guardsModel) serveURLs(v state.View) (urls []servedURL) {
-	var served []state.ServiceSite
-	v.ServedSites(func(s *state.Service, site state.Site) {
-		served = append(served, state.ServiceSite{
+	var served []sitespec.ServiceSite
+	v.ServedSites(func(s *state.Service, site sitespec.Site) {
+		served = append(served, sitespec.ServiceSite{
 			Service: s.Spec.Name, Site: &site, Stack: s.Spec.Labels[state.LabelStack],
 			Legacy: v.AssignedWeb(s).IsLegacy(site),
 		})
 	})
-	guards := state.GuardsOf(served)
+	guards := sitespec.GuardsOf(served)
 
 	for _, name := range []string{"u." + m.domain, "v." + m.domain, "w." + m.domain} {
 		host := name
-		if !slices.ContainsFunc(served, func(s state.ServiceSite) bool { return s.Host == name }) {
+		if !slices.ContainsFunc(served, func(s sitespec.ServiceSite) bool { return s.Host == name }) {
 			host = "*." + m.domain
 		}
-		isWhole := slices.ContainsFunc(served, func(s state.ServiceSite) bool { return s.Route() == host })
+		isWhole := slices.ContainsFunc(served, func(s sitespec.ServiceSite) bool { return s.Route() == host })
 
 		for _, path := range []string{"/", "/p/", "/p/q/", "/r/"} {
 			u := servedURL{url: name + path, isBelowWildcard: !isWhole}
@@ -258,7 +259,7 @@ func (m *guardsModel) serveURLs(v state.View) (urls []servedURL) {
 				isLonger := u.site == nil || len(s.Path) > len(u.site.Path)
 				if s.Host == host && strings.HasPrefix(path, s.Path+"/") && isLonger {
 					u.site, u.guards = &served[i], guardNames(guards[i])
-					u.isPrivate = guards[i].Clients != state.AnyClients
+					u.isPrivate = guards[i].Clients != sitespec.AnyClients
 				}
 			}
 			urls = append(urls, u)
@@ -267,8 +268,8 @@ func (m *guardsModel) serveURLs(v state.View) (urls []servedURL) {
 	return urls
 }
 
-func guardNames(g state.Guards) (names []string) {
-	for name, from := range map[string]*state.ServiceSite{"allow": g.Allow, "auth": g.Auth, "auth-url": g.AuthURL} {
+func guardNames(g sitespec.Guards) (names []string) {
+	for name, from := range map[string]*sitespec.ServiceSite{"allow": g.Allow, "auth": g.Auth, "auth-url": g.AuthURL} {
 		if from != nil {
 			names = append(names, name)
 		}

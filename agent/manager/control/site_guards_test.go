@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 func (w *world) rollBackService(name string) error {
@@ -153,7 +154,7 @@ func TestOpenRoutesAfterUpgrade(t *testing.T) {
 			var got []string
 			v := w.store.View()
 			for _, s := range OpenSites(v, time.Now()) {
-				if v.AssignedWeb(v.Service(s.ServiceID)).IsLegacy(state.Site{Host: s.Route}) {
+				if v.AssignedWeb(v.Service(s.ServiceID)).IsLegacy(sitespec.Site{Host: s.Route}) {
 					got = append(got, s.Route)
 				}
 			}

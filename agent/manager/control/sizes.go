@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // This file refuses changes that cannot be stored, or that leave the leader no room for its own additions.
@@ -163,7 +164,7 @@ func nameOf(o state.Object) string {
 	case *state.Node:
 		return "node " + o.Name()
 	}
-	return string(o.Kind()) + " " + state.Clip(annotationsOf(o).Name, 64)
+	return string(o.Kind()) + " " + reason.Clip(annotationsOf(o).Name, 64)
 }
 
 func annotationsOf(o state.Object) swarm.Annotations {

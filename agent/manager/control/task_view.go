@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // taskView converts the tasks of one view. It looks up only once what they refer to.
@@ -166,7 +167,7 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 	if s := v.Service(t.ServiceID); s != nil && sitesChanged(s) && v.upToDate(s, t) {
 		before := state.SitesOf(s.PreviousSpec.Labels)
 		for _, site := range s.Sites() {
-			existed := slices.ContainsFunc(before, func(o state.Site) bool {
+			existed := slices.ContainsFunc(before, func(o sitespec.Site) bool {
 				return o.Route() == site.Route() && o.Port == site.Port
 			})
 			if site.Port != 0 && !existed && !slices.Contains(listens, site.Port) {

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // managersAt returns where the managers serve users, by name.
@@ -126,7 +127,7 @@ func (r request) addUser() (any, error) {
 				return nil, err
 			}
 		}
-		creator := state.Clip(r.URL.Query().Get(api.ParamUser), 64)
+		creator := reason.Clip(r.URL.Query().Get(api.ParamUser), 64)
 		if grant, err = grantAccess(c, &req, creator, r.Now().Truncate(time.Second)); err != nil {
 			return nil, err
 		}

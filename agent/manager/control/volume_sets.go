@@ -59,7 +59,7 @@ func (r request) failOver() (any, error) {
 		if f.Force {
 			begin = p.ForceFailOver
 		}
-		op, err := begin(r.object, to, state.Clip(f.Snapshot, 128), f.OffSite)
+		op, err := begin(r.object, to, reason.Clip(f.Snapshot, 128), f.OffSite)
 		if err != nil {
 			return op, err
 		}

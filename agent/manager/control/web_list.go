@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // ListSites returns all sites with their certificates, in the order of their routes. It contains no key material.
@@ -18,11 +19,11 @@ func ListSites(v state.View, now time.Time) []api.Site {
 	all, settings := []api.Site{}, v.WebSettings()
 	closed := map[bool][]string{true: closedOn(v, settings.HTTPPort), false: closedOn(v, settings.HTTPSPort)}
 	allClosed := cert.PortsClosed(v)
-	var served []state.ServiceSite
+	var served []sitespec.ServiceSite
 	var stacks []string
 	var problems [][]reason.Message // of each site
-	v.ServedSites(func(service *state.Service, site state.Site) {
-		served = append(served, state.ServiceSite{Service: service.Spec.Name, Site: &site})
+	v.ServedSites(func(service *state.Service, site sitespec.Site) {
+		served = append(served, sitespec.ServiceSite{Service: service.Spec.Name, Site: &site})
 		stacks = append(stacks, service.Spec.Labels[state.LabelStack])
 		out := api.Site{
 			Route: site.Route(), Host: site.Host, URL: settings.URL(site), Port: site.Port, Redirect: site.Redirect,
@@ -70,7 +71,7 @@ func OpenSites(v state.View, now time.Time) []api.Site {
 }
 
 // wrongPort returns the warning about a task that listens elsewhere than on a site's port, if there is one.
-func wrongPort(v state.View, s *state.Service, site state.Site) reason.Message {
+func wrongPort(v state.View, s *state.Service, site sitespec.Site) reason.Message {
 	for _, t := range v.TasksByService(s.ID) {
 		if warning := listensElsewhere(t); !warning.Empty() && warning.Port == site.Port && !unreachable(v, t) {
 			return warning

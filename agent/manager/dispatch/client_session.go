@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/sched/assign"
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // maxStreams limits the reverse streams that a node serves at once. In a reverse stream, the node sends logs or an
@@ -355,7 +355,7 @@ func (b *reverseBody) Close() (err error) {
 
 // headerText replaces what a header cannot contain.
 func headerText(s string) string {
-	out := []byte(state.Clip(s, maxText))
+	out := []byte(reason.Clip(s, maxText))
 	for i, c := range out {
 		if c < ' ' || c > '~' {
 			out[i] = ' '

@@ -104,7 +104,7 @@ func (s *session) noteClone(note reason.Message) {
 // cloneError is the error that a clone reports when it is refused. addr is the address of the original node.
 func cloneError(addr string) error {
 	return fmt.Errorf("%w, at %s: was this one cloned from it? To make this machine a new node, run `meshswarm leave "+
-		"--force` here, then join again", ErrClone, state.Clip(addr, maxText))
+		"--force` here, then join again", ErrClone, reason.Clip(addr, maxText))
 }
 
 // CheckControlAddr returns an error if the manager nodeID has a live session in which it reports a control address

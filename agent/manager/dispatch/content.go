@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // maxContent is larger than any secret or config.
@@ -60,7 +61,7 @@ func (d *Dispatcher) ServeContent(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		if !errors.Is(err, rpc.ErrNotFound) {
 			d.refuse(peer.NodeID, "content", "node asked for a secret or config that is not for it",
-				"task", state.Clip(req.TaskID, 64), "err", err)
+				"task", reason.Clip(req.TaskID, 64), "err", err)
 		}
 		rpc.WriteError(w, err)
 		return
@@ -84,7 +85,7 @@ func granted(v state.View, node string, req ContentRequest) (Content, error) {
 	t := v.Task(req.TaskID)
 	if t == nil || !shouldRunOn(t, node) {
 		return Content{}, rpc.ErrForbidden.With("task %q is not one that this node should run",
-			state.Clip(req.TaskID, 64))
+			reason.Clip(req.TaskID, 64))
 	}
 	if req.Kind == state.KindVolume {
 		return grantedVolume(v, t, req.ID)

@@ -123,14 +123,14 @@ func (f *Facts) check() error {
 // clipErrors shortens the texts that an honest node cannot keep short.
 func (f *Facts) clipErrors() {
 	for k, v := range f.PortErrors {
-		f.PortErrors[k] = state.Clip(v, maxText)
+		f.PortErrors[k] = reason.Clip(v, maxText)
 	}
 	for i, p := range f.MachinePaths {
-		f.MachinePaths[i].Err = state.Clip(p.Err, maxText)
+		f.MachinePaths[i].Err = reason.Clip(p.Err, maxText)
 	}
-	f.EngineError = state.Clip(f.EngineError, maxText)
-	f.StartError = state.Clip(f.StartError, maxText)
-	f.Disk.Err = state.Clip(f.Disk.Err, maxText)
+	f.EngineError = reason.Clip(f.EngineError, maxText)
+	f.StartError = reason.Clip(f.StartError, maxText)
+	f.Disk.Err = reason.Clip(f.Disk.Err, maxText)
 }
 
 // hasValidMeshKeys reports whether the present and the next key are well-formed, and differ unless both are empty.

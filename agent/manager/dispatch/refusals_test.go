@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // TestRefusals: a node can neither report on another node's tasks, nor get their secrets, nor claim its key. The
@@ -113,7 +114,7 @@ func TestClip(t *testing.T) {
 		{"a\xffb", 100, "ab"},
 		{"\u009b31m", 100, " 31m"},
 	} {
-		if got := state.Clip(tt.in, tt.n); got != tt.want {
+		if got := reason.Clip(tt.in, tt.n); got != tt.want {
 			t.Errorf("clip(%q, %d) = %q, want %q", tt.in, tt.n, got, tt.want)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -130,7 +131,7 @@ func (t *term) endReverse(node string) {
 func (t *term) refuseReverse(node string, no openRefusal) {
 	if r := t.claimReverse(no.ID, node); r != nil {
 		t.endReverse(node)
-		r.result <- reverseResult{err: fmt.Errorf("node %s: %s", node, state.Clip(no.Message, maxStatusText))}
+		r.result <- reverseResult{err: fmt.Errorf("node %s: %s", node, reason.Clip(no.Message, maxStatusText))}
 	}
 }
 
@@ -234,7 +235,7 @@ func (c *reverseConn) Read(p []byte) (int, error) {
 	n, err := c.r.Body.Read(p)
 	if errors.Is(err, io.EOF) {
 		if text := c.r.Trailer.Get(errorTrailer); text != "" {
-			err = errors.New(state.Clip(text, maxStatusText))
+			err = errors.New(reason.Clip(text, maxStatusText))
 		}
 	}
 	return n, err

@@ -201,7 +201,7 @@ func (t *term) batchOf(reports []report) state.Batch {
 			next, verdict := accept(task, r.node, st.Status)
 			if verdict == verdictForeign {
 				t.refuse(r.node, "status", "status refused: the task is not of this node",
-					"task", state.Clip(st.TaskID, 64))
+					"task", reason.Clip(st.TaskID, 64))
 			}
 			if verdict != verdictNews {
 				t.metrics.dropped.WithLabelValues(string(verdict)).Inc()
@@ -278,11 +278,11 @@ func accept(task *state.Task, node string, st swarm.TaskStatus) (*state.Task, ve
 
 // trim shortens what a node puts into the store.
 func trim(st swarm.TaskStatus) swarm.TaskStatus {
-	st.Message = state.Clip(st.Message, maxStatusText)
-	st.Err = state.Clip(st.Err, maxStatusText)
+	st.Message = reason.Clip(st.Message, maxStatusText)
+	st.Err = reason.Clip(st.Err, maxStatusText)
 	if c := st.ContainerStatus; c != nil {
 		c := *c
-		c.ContainerID = state.Clip(c.ContainerID, 128)
+		c.ContainerID = reason.Clip(c.ContainerID, 128)
 		st.ContainerStatus = &c
 	}
 	if len(st.PortStatus.Ports) > maxPorts {

@@ -8,6 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // ReportVolumeSet gives the leader a node's report. It returns nil when the report is in the store or no longer
@@ -63,7 +64,7 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 func grantedOffSite(v state.View, node, id string) (Content, error) {
 	s := v.VolumeSet(id)
 	if s == nil || !holdsOrTakesOver(s, node) {
-		return Content{}, rpc.ErrForbidden.With("this node does not hold the volume set %q", state.Clip(id, 64))
+		return Content{}, rpc.ErrForbidden.With("this node does not hold the volume set %q", reason.Clip(id, 64))
 	}
 	data, err := grantFor(v, s)
 	if _, restored := v.Cluster().Restored(); restored && err == nil {

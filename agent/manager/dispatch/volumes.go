@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // maxVolumeAnswer limits a VolumeAnswer, in bytes.
@@ -61,7 +62,7 @@ func (s *clientSession) openSource(ctx context.Context, o openRequest) (io.ReadC
 		return io.NopCloser(bytes.NewReader(text)), err
 	}
 	return nil, fmt.Errorf("this node does not support %q streams: its meshswarm is another version than the manager's",
-		state.Clip(o.Kind, 64))
+		reason.Clip(o.Kind, 64))
 }
 
 // grantedVolume returns a state.VolumeGrant as JSON: what a node needs to mount a cluster volume of its task, or in

@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -30,7 +31,7 @@ type activeProblem struct {
 
 func (s activeProblem) stored() state.ReportedProblem {
 	return state.ReportedProblem{
-		Key: s.key, Severity: s.Severity, Kind: s.Kind, Name: s.Name, Text: state.Clip(s.Text, maxStoredText),
+		Key: s.key, Severity: s.Severity, Kind: s.Kind, Name: s.Name, Text: reason.Clip(s.Text, maxStoredText),
 	}
 }
 
@@ -78,7 +79,7 @@ func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool
 	l.present, l.looked = nil, now
 	add := func(key string, p health.Problem) {
 		s := activeProblem{p, key, cmp.Or(before[key].since, now), before[key].errorSince}
-		s.Name, s.Text = state.Clip(p.Name, maxName), state.Clip(p.Text, maxText)
+		s.Name, s.Text = reason.Clip(p.Name, maxName), reason.Clip(p.Text, maxText)
 		if before[key].Severity != health.Error {
 			s.errorSince = now
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // The values of message.Event.
@@ -51,14 +52,14 @@ func newMessage(event string, n news, v state.View, nodeID string) message {
 	m := message{Event: event, Time: time.Now().UTC(), Manager: nodeID, Begun: []problem{}, Over: []problem{}}
 	var name string
 	if c := v.Cluster(); c != nil {
-		name = state.Clip(health.OneLine(c.Spec.Labels[state.LabelSwarmName]), maxName)
+		name = reason.Clip(health.OneLine(c.Spec.Labels[state.LabelSwarmName]), maxName)
 		m.Swarm, m.SwarmID = cmp.Or(name, c.Spec.Name), c.ID
 	}
 	if node := v.Node(nodeID); node != nil {
-		m.Manager = state.Clip(health.OneLine(node.Name()), maxName)
+		m.Manager = reason.Clip(health.OneLine(node.Name()), maxName)
 	}
 	for _, s := range n.begun {
-		p := problem{s.stored(), state.Clip(s.Command, maxText)}
+		p := problem{s.stored(), reason.Clip(s.Command, maxText)}
 		p.Text = s.Text
 		m.Begun = append(m.Begun, p)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
-	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -39,7 +39,7 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 		return validateBackupLabels(spec.Labels)
 	}
 	if policy.Keepers != "" {
-		if err := sched.CheckConstraints(strings.Split(policy.Keepers, ",")); err != nil {
+		if err := constraint.Check(strings.Split(policy.Keepers, ",")); err != nil {
 			return apierr.Invalid("invalid label %s: %w", state.LabelVolumeKeepers, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // use is a part of a spec that needs a feature.
@@ -16,7 +17,7 @@ type use struct {
 	feature *feature.Feature
 	// what names the part for the user. value only tells it from its earlier versions, and may be private.
 	what, value string
-	// route and option are set for a site, as in state.SiteError.
+	// route and option are set for a site, as in sitespec.SiteError.
 	route, option string
 }
 
@@ -32,7 +33,7 @@ func checkUses(v state.View, uses, before []use) error {
 		if u.route == "" {
 			return err
 		}
-		return &state.SiteError{Route: u.route, Option: u.option, Err: fmt.Errorf("site %s: %w", u.route, err)}
+		return &sitespec.SiteError{Route: u.route, Option: u.option, Err: fmt.Errorf("site %s: %w", u.route, err)}
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -49,7 +50,7 @@ func placementConstraints(s *swarm.ServiceSpec) (warning string, err error) {
 		return "", nil
 	}
 	var never interface{ Unsatisfiable() }
-	if err := sched.CheckConstraints(p.Constraints); errors.As(err, &never) {
+	if err := constraint.Check(p.Constraints); errors.As(err, &never) {
 		return err.Error(), nil
 	} else if err != nil {
 		return "", apierr.Invalid("%w", err)

@@ -5,7 +5,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/constraint"
 )
 
 // Rules checks specs by themselves, as managers do before they look at the rest of the swarm. So a command can reject
@@ -18,7 +18,7 @@ func (Rules) Service(s swarm.ServiceSpec) error {
 	if err := CheckService(s); err != nil || s.TaskTemplate.Placement == nil {
 		return err
 	}
-	return sched.CheckConstraints(s.TaskTemplate.Placement.Constraints)
+	return constraint.Check(s.TaskTemplate.Placement.Constraints)
 }
 
 // Network checks a new network.

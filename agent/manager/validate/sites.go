@@ -5,11 +5,12 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // validateSites checks state.LabelWeb.
 func validateSites(s *swarm.ServiceSpec) error {
-	sites, err := state.ParseSites(s.Labels[state.LabelWeb])
+	sites, err := sitespec.ParseSites(s.Labels[state.LabelWeb])
 	switch own := state.OwnNetworkOf(&s.TaskTemplate); {
 	case err != nil:
 		return apierr.Invalid("invalid label %s: %w", state.LabelWeb, err)
@@ -18,7 +19,7 @@ func validateSites(s *swarm.ServiceSpec) error {
 	case own != "":
 		err = apierr.Invalid("site %s: the service is in the network %q of its nodes, where the swarm's requests "+
 			"cannot reach it: leave out that network", sites[0].Route(), own)
-		return &state.SiteError{Route: sites[0].Route(), Err: err}
+		return &sitespec.SiteError{Route: sites[0].Route(), Err: err}
 	}
 	return nil
 }

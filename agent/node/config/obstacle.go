@@ -8,6 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // Obstacle is why a built-in engine can start no container.
@@ -42,7 +43,7 @@ func (c RuntimeChoice) Explain(err error, check func(string) error) Obstacle {
 			o.Other = other
 		}
 	}
-	o.Cause = state.Clip(o.Cause, maxCause)
+	o.Cause = reason.Clip(o.Cause, maxCause)
 	return o
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/engine"
 	"github.com/meshswarm/meshswarm/internal/durable"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -102,7 +103,7 @@ func readRuntime(dataDir string) (c RuntimeChoice, err error) {
 	if err != nil {
 		return c, fmt.Errorf("read %s: %w: remove it, and start the node with --oci-runtime", path, err)
 	}
-	c.Why = state.Clip(c.Why, 2*maxWhy) // data stored by 0.3 has line breaks, which managers refuse
+	c.Why = reason.Clip(c.Why, 2*maxWhy) // data stored by 0.3 has line breaks, which managers refuse
 	return c, nil
 }
 
@@ -158,7 +159,7 @@ func defaultRuntime(check func(string) error) RuntimeChoice {
 	if runtime == engine.NativeRuntime {
 		return RuntimeChoice{runtime, whyDefault}
 	}
-	return RuntimeChoice{runtime, state.Clip(whyNoNative+against, maxWhy)}
+	return RuntimeChoice{runtime, reason.Clip(whyNoNative+against, maxWhy)}
 }
 
 // KeepRuntime writes a choice to RuntimeFile, unless the file has it already.

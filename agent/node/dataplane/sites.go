@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // addSites adds the web ports to the tables, if there are sites, and the places where this node's tasks serve them.
@@ -58,7 +59,7 @@ func (p *Plane) Listeners(ctx context.Context, task string) ([]netip.AddrPort, e
 
 // Probe sends a task a test request for a site, at the address that the proxies will use. It returns "" if the task
 // passes. It implements worker.Config.Probe.
-func (p *Plane) Probe(ctx context.Context, t state.AssignedTask, route state.Site) (failure string) {
+func (p *Plane) Probe(ctx context.Context, t state.AssignedTask, route sitespec.Site) (failure string) {
 	if len(t.Task.Networks) == 0 || len(t.Task.Networks[0].Addresses) == 0 {
 		return "it has no address"
 	}

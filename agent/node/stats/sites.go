@@ -11,6 +11,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // siteShare is a node's part of a site's requests: all since its agent began, and those that its last report adds.
@@ -18,7 +20,7 @@ type siteShare struct{ total, grown api.SiteCounts }
 
 // site is the requests of a site, over all nodes.
 type site struct {
-	state.Site
+	sitespec.Site
 	service string
 	total   api.SiteCounts // since the Collector has known the site
 	// requests, errors, abandoned and latency (in seconds) are per second.
@@ -43,7 +45,7 @@ func addFailures(sum *api.RecentFailures, reported api.RecentFailures, age time.
 	}
 	isFirst := sum.Count == 0
 	if latest := max(reported.Age, 0) + age.Seconds(); isFirst || latest < sum.Age {
-		sum.Age, sum.Cause = latest, state.Clip(reported.Cause, 32)
+		sum.Age, sum.Cause = latest, reason.Clip(reported.Cause, 32)
 	}
 	sum.Count += reported.Count
 	sum.OneClient = reported.OneClient && (isFirst || sum.OneClient)
@@ -76,7 +78,7 @@ func (n *node) addSites(reported []api.SiteCounts, last *node) {
 // addSites adds up the nodes' shares of the sites that the store has.
 func (s *snapshot) addSites(last *snapshot) {
 	s.sites = map[string]*site{}
-	s.view.ServedSites(func(stored *state.Service, one state.Site) {
+	s.view.ServedSites(func(stored *state.Service, one sitespec.Site) {
 		before := cmp.Or(last.sites[one.Route()], &site{})
 		s.sites[one.Route()] = &site{
 			Site: one, service: stored.ID, total: before.total, stopped: !stored.Stopped.IsZero(),
@@ -99,7 +101,7 @@ func (s *snapshot) addSites(last *snapshot) {
 				t.hung = max(t.hung, task.ID)
 			}
 			if share.grown.Errors > 0 {
-				t.cause = max(t.cause, state.Clip(share.total.Cause, 32))
+				t.cause = max(t.cause, reason.Clip(share.total.Cause, 32))
 				t.severalClients = t.severalClients || !share.total.OneClient
 				t.failsProbe = t.failsProbe || share.total.FailsProbe
 			}
@@ -119,7 +121,7 @@ func (s *snapshot) siteStats() (sites []api.SiteStats, closed []api.ClosedPort) 
 		return nil, nil
 	}
 	settings := s.view.WebSettings()
-	var all []state.Site
+	var all []sitespec.Site
 	for _, route := range slices.Sorted(maps.Keys(s.sites)) {
 		t := s.sites[route]
 		one := api.SiteStats{

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -29,7 +30,7 @@ var encryptedKey = regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,
 func install(c *state.Certificate, source string, chain, key []byte, now time.Time) (*x509.Certificate, error) {
 	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
-		return nil, errors.New(state.Clip(strings.TrimPrefix(err.Error(), "tls: "), 200))
+		return nil, errors.New(reason.Clip(strings.TrimPrefix(err.Error(), "tls: "), 200))
 	}
 	leaf := pair.Leaf
 	if key, err = encodeKey(pair.PrivateKey); err != nil {
@@ -41,7 +42,7 @@ func install(c *state.Certificate, source string, chain, key []byte, now time.Ti
 		return nil, reason.Errorf("its chain has more than %d KiB", maxChain>>10)
 	case leaf.VerifyHostname(c.Host) != nil:
 		return nil, reason.Errorf("it is not for %s, but for %s", c.Host,
-			reason.Private(state.Clip(cmp.Or(strings.Join(leaf.DNSNames, ", "), "no DNS name"), 200)))
+			reason.Private(reason.Clip(cmp.Or(strings.Join(leaf.DNSNames, ", "), "no DNS name"), 200)))
 	case now.After(leaf.NotAfter):
 		return nil, reason.Errorf("it expired on %s", leaf.NotAfter.UTC().Format(time.DateOnly))
 	case source == state.SourceSecret && leaf.NotBefore.After(now.Add(backdate)):
@@ -54,14 +55,14 @@ func install(c *state.Certificate, source string, chain, key []byte, now time.Ti
 	*c = state.Certificate{
 		Host: c.Host, Header: c.Header, Challenge: c.Challenge, Record: c.Record,
 		Chain: chain, PrivateKey: key, Source: source,
-		Issuer:   state.Clip(cmp.Or(strings.Join(leaf.Issuer.Organization, " "), leaf.Issuer.CommonName), 100),
+		Issuer:   reason.Clip(cmp.Or(strings.Join(leaf.Issuer.Organization, " "), leaf.Issuer.CommonName), 100),
 		NotAfter: leaf.NotAfter, RenewAt: leaf.NotAfter.Add(-left),
 	}
 	return leaf, nil
 }
 
 // secretsOf returns the IDs of the secrets with a site's own certificate. They change with each rotation.
-func secretsOf(v state.View, site state.Site) (ids string) {
+func secretsOf(v state.View, site sitespec.Site) (ids string) {
 	for _, name := range []string{site.Cert, site.Key} {
 		if s := v.SecretByName(name); s != nil {
 			ids += s.ID
@@ -72,7 +73,7 @@ func secretsOf(v state.View, site state.Site) (ids string) {
 }
 
 // installOwn gives c the certificate from the secrets of a site.
-func installOwn(c *state.Certificate, v state.View, site state.Site, now time.Time) error {
+func installOwn(c *state.Certificate, v state.View, site sitespec.Site, now time.Time) error {
 	var data [2][]byte
 	for i, name := range []string{site.Cert, cmp.Or(site.Key, site.Cert)} {
 		switch s := v.SecretByName(name); {
@@ -102,7 +103,7 @@ func installOwn(c *state.Certificate, v state.View, site state.Site, now time.Ti
 
 // CheckOwn returns an error if the secrets that a site names hold no usable certificate for it. It returns nil if the
 // site names none.
-func CheckOwn(v state.View, site state.Site, now time.Time) error {
+func CheckOwn(v state.View, site sitespec.Site, now time.Time) error {
 	if site.Cert == "" {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // TestCheckOwn: files are taken as editors save them, and an error names the secret to correct.
@@ -22,7 +22,7 @@ func TestCheckOwn(t *testing.T) {
 	s.secret("chain", chain)
 	s.secret("other", otherKey)
 	s.secret("locked", pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")}))
-	for site, want := range map[state.Site]string{
+	for site, want := range map[sitespec.Site]string{
 		{Cert: "joined"}:               "<nil>",
 		{Cert: "chain"}:                "secret chain has no key",
 		{Cert: "chain", Key: "other"}:  "secrets chain and other: private key does not match",

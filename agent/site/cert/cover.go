@@ -6,6 +6,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // coverPatience is how long hosts wait for the retry of their wildcard's first failed attempt.
@@ -35,7 +36,7 @@ func isTrusted(c *state.Certificate, now time.Time) bool {
 
 // addWildcardsInUse adds the wildcards without a site whose certificates other hosts still depend on. These are served
 // and renewed as before: their hosts would otherwise be without a certificate, and then order all at once.
-func addWildcardsInUse(v state.View, hosts map[string]state.Site, now time.Time) {
+func addWildcardsInUse(v state.View, hosts map[string]sitespec.Site, now time.Time) {
 	for host, site := range hosts {
 		wildcard, own := wildcardOf(v, host), v.Certificate(host)
 		hasOwn := own != nil && own.Chain != nil
@@ -43,7 +44,7 @@ func addWildcardsInUse(v state.View, hosts map[string]state.Site, now time.Time)
 			continue
 		}
 		if _, ok := hosts[wildcard]; !ok && isTrusted(v.Certificate(wildcard), now) {
-			hosts[wildcard] = state.Site{Host: wildcard}
+			hosts[wildcard] = sitespec.Site{Host: wildcard}
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const preview = "pr1." + shop
@@ -109,7 +110,7 @@ func TestWhenAWildcardCovers(t *testing.T) {
 				}
 			}
 			v := swarm.store.View()
-			s := step{view: v, now: now, host: preview, site: state.Site{Host: preview}}
+			s := step{view: v, now: now, host: preview, site: sitespec.Site{Host: preview}}
 			s.wildcard.Host, s.settings.Directory, s.settings.dns = wildcardOf(v, preview), directory, "credential"
 			if c.change != nil {
 				c.change(&s)

@@ -64,7 +64,7 @@ func (a *attempt) fail(ctx context.Context, cause error) error {
 	if validated && !watched(a.certificate(a.Store.View())) {
 		a.lookup, _ = a.lookUp(ctx, a.host) // without one, any address counts as a change
 	}
-	a.Logger.Warn("no certificate", "host", a.host, "err", state.Clip(cause.Error(), 2*maxWords))
+	a.Logger.Warn("no certificate", "host", a.host, "err", reason.Clip(cause.Error(), 2*maxWords))
 	return a.change(ctx, func(c *state.Certificate) { a.record(c, cause, time.Now()) })
 }
 
@@ -226,7 +226,7 @@ func wordsOf(cause error) reason.Message {
 	for _, sub := range problem.Subproblems {
 		words += "; " + sub.Detail
 	}
-	return unmarked(state.Clip(words, maxWords))
+	return unmarked(reason.Clip(words, maxWords))
 }
 
 // explain says what a failed validation means for the user (RFC 8555, 6.7).

@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -67,7 +68,7 @@ type offer struct {
 	pairs map[string]pair
 }
 
-func offerOf(v state.View, hosts map[string]state.Site) *offer {
+func offerOf(v state.View, hosts map[string]sitespec.Site) *offer {
 	o := &offer{public{Challenges: map[string]string{}}, map[string]pair{}}
 	for _, n := range v.Nodes() {
 		if n.HoldsKeys() {

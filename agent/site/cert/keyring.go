@@ -25,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/secrets/sealedfile"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // KeysFile is the sealed file in the data directory that has the keyring.
@@ -258,7 +259,7 @@ func (k *Keyring) Token(host, token string) (answer string, ok bool) {
 // ServesHTTPS reports whether assignments have a site that needs a certificate.
 func ServesHTTPS(a state.Assignments) bool {
 	for _, s := range a.Services {
-		if s.Web != nil && slices.ContainsFunc(s.Web.Sites, func(site state.Site) bool { return !site.HTTP }) {
+		if s.Web != nil && slices.ContainsFunc(s.Web.Sites, func(site sitespec.Site) bool { return !site.HTTP }) {
 			return true
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -200,8 +201,8 @@ func settingsOf(v state.View, loopback bool) (s settings) {
 }
 
 // hostsOf returns the hosts with HTTPS, each with one of its sites: one with its own certificate, if there is any.
-func hostsOf(v state.View) map[string]state.Site {
-	hosts := map[string]state.Site{}
+func hostsOf(v state.View) map[string]sitespec.Site {
+	hosts := map[string]sitespec.Site{}
 	for _, service := range v.Services() {
 		for _, site := range service.Sites() {
 			if !site.HTTP && hosts[site.Host].Cert == "" {
@@ -238,7 +239,7 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 	t.settings = settings
 	for _, c := range v.Certificates() {
 		if _, ok := hosts[c.Host]; !ok {
-			hosts[c.Host] = state.Site{} // it has no site any more
+			hosts[c.Host] = sitespec.Site{} // it has no site any more
 		}
 	}
 	next = now.Add(maxRest)

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -40,11 +41,11 @@ type zones struct {
 type zoneError struct{ error }
 
 func (a *attempt) zoneText() reason.Message {
-	return reason.Sprintf("DNS-01 has failed: %s", unmarked(state.Clip(a.zoneErr.Error(), maxWords)))
+	return reason.Sprintf("DNS-01 has failed: %s", unmarked(reason.Clip(a.zoneErr.Error(), maxWords)))
 }
 
 // CheckWildcard refuses a new wildcard site of a service, if it could get no certificate that clients accept.
-func CheckWildcard(v state.View, s *state.Service, site state.Site) error {
+func CheckWildcard(v state.View, s *state.Service, site sitespec.Site) error {
 	if !site.Wildcard() || site.HTTP || slices.Contains(v.Service(s.ID).Sites(), site) {
 		return nil
 	}
@@ -61,7 +62,7 @@ func CheckWildcard(v state.View, s *state.Service, site state.Site) error {
 			sites = append(sites, other.Sites()...)
 		}
 	}
-	if slices.ContainsFunc(sites, func(o state.Site) bool { return o.Host == site.Host && o.Cert != "" }) {
+	if slices.ContainsFunc(sites, func(o sitespec.Site) bool { return o.Host == site.Host && o.Cert != "" }) {
 		return nil
 	}
 	return reason.Public(textNoCredential).Err()

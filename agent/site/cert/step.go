@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // step decides what comes next for one host. It does no IO.
@@ -23,8 +24,8 @@ type step struct {
 	closed   bool                       // PortsClosed
 	nodes    map[netip.Addr]*state.Node // nodesByAddr
 	host     string
-	site     state.Site // the zero value if the host has none any more
-	wildcard state.Site // the site that wildcardOf names, if it is in use
+	site     sitespec.Site // the zero value if the host has none any more
+	wildcard sitespec.Site // the site that wildcardOf names, if it is in use
 }
 
 // decision is the next step for a host. At most one field is set; with none, there is nothing to do.

@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -135,7 +135,7 @@ func (c *cloudflare) call(ctx context.Context, method, path string, body []byte,
 
 // clean shortens a text from Cloudflare or the network for an error, and removes the token.
 func (c *cloudflare) clean(text string) string {
-	return state.Clip(strings.ReplaceAll(text, c.token, "…"), 200)
+	return reason.Clip(strings.ReplaceAll(text, c.token, "…"), 200)
 }
 
 // list reads all pages of a path with a query.

@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -116,7 +117,7 @@ func (h history) observe(v state.View, d need, now time.Time) (history, entries)
 	next, e := history{}, entries{}
 	nodes := slices.Clone(v.Nodes())
 	isNewTerm := h == nil
-	ports := v.WebSettings().Ports([]state.Site{{HTTP: !d.https}})
+	ports := v.WebSettings().Ports([]sitespec.Site{{HTTP: !d.https}})
 	holders := slices.DeleteFunc(slices.Clone(nodes), func(n *state.Node) bool {
 		return !n.HoldsKeys() || !n.Answers()
 	})

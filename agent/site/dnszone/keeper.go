@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -150,7 +151,7 @@ func (t *term) read(v state.View, now time.Time) {
 	}
 	t.index, t.needs = v.Index(), map[string]need{}
 	https := map[string]bool{}
-	v.ServedSites(func(_ *state.Service, site state.Site) {
+	v.ServedSites(func(_ *state.Service, site sitespec.Site) {
 		https[site.Host] = https[site.Host] || !site.HTTP
 		if site.DNS {
 			t.needs[site.Host] = need{}
@@ -237,7 +238,7 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 
 // fail makes an error the host's problem. Its text stays unmarked, because it may quote the provider.
 func (h *host) fail(err error) {
-	problem := reason.FromError(errors.New(state.Clip(err.Error(), 400)))
+	problem := reason.FromError(errors.New(reason.Clip(err.Error(), 400)))
 	if errors.Is(err, ErrNoZone) {
 		h.Zone = ""
 		problem = reason.Public(ErrNoZone.Error() + ": extend the credential to its zone, or remove the option dns")

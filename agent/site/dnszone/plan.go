@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -95,7 +94,7 @@ func (h holdings) next(e entries) (s step) {
 	switch {
 	case h.alias != "":
 		return step{problem: reason.Sprintf("it is a CNAME for %s: delete that record at the DNS provider, or remove "+
-			"the option dns", reason.Private(state.Clip(h.alias, 100)))}
+			"the option dns", reason.Private(reason.Clip(h.alias, 100)))}
 	case h.proxied:
 		return step{problem: reason.Public(`it is proxied by Cloudflare: switch its records to "DNS only", or remove ` +
 			"the option dns")}

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // backoff is the pause after an error. It begins to double after the maxForced-th error.
@@ -255,7 +256,7 @@ func (t *term) reconcile(ctx context.Context, id string, force bool) (moved bool
 func (t *term) setProblem(ctx context.Context, id string, err error) error {
 	text := ""
 	if err != nil {
-		text = state.Clip(err.Error(), maxText)
+		text = reason.Clip(err.Error(), maxText)
 	}
 	return t.change(ctx, id, func(c *state.ClusterVolume) bool {
 		changed := c.Problem != text

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -66,7 +66,7 @@ func (p Plugin) call(
 	}
 	defer conn.Close()
 	if err := do(ctx, conn); err != nil {
-		text := state.Clip(status.Convert(err).Message(), maxText)
+		text := reason.Clip(status.Convert(err).Message(), maxText)
 		return &Error{Plugin: p.Name, What: what, Code: status.Code(err), text: text}
 	}
 	return nil

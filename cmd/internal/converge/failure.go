@@ -148,7 +148,7 @@ func LastLines(ctx context.Context, node *client.Client, t swarm.Task) (lines []
 		stdcopy.StdCopy(&text, &text, from)
 	}
 	for line := range strings.Lines(strings.TrimRight(text.String(), "\n")) {
-		lines = append(lines, state.Clip(strings.TrimRight(line, "\r\n"), lastLineBytes))
+		lines = append(lines, reason.Clip(strings.TrimRight(line, "\r\n"), lastLineBytes))
 	}
 	return deploy.LastLines(lines)
 }

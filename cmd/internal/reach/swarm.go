@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // readTimeout is shorter than the time for which a manager waits for a leader.
@@ -99,7 +100,7 @@ func (s *Swarm) sitePorts(n swarm.Node) []port {
 	if n.Spec.Labels[state.LabelWebAddress] == "none" {
 		return nil
 	}
-	var sites []state.Site
+	var sites []sitespec.Site
 	for _, service := range s.services {
 		sites = append(sites, state.SitesOf(service.Spec.Labels)...)
 	}

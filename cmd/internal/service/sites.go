@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/siteguard"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
@@ -29,18 +30,18 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []stri
 	if len(add)+len(remove) == 0 {
 		return nil, nil
 	}
-	sites, err := state.ParseSites(spec.Labels[state.LabelWeb])
+	sites, err := sitespec.ParseSites(spec.Labels[state.LabelWeb])
 	if err != nil {
 		return nil, err
 	}
-	added, err := state.ParseSites(strings.Join(add, " "))
+	added, err := sitespec.ParseSites(strings.Join(add, " "))
 	if err != nil {
 		return nil, err
 	}
 	for _, text := range remove {
 		route, _, _ := strings.Cut(strings.ReplaceAll(text, ",", ":"), ":") // it may be written as it was added
-		host, path, _ := state.ParseRoute(route)
-		i := slices.IndexFunc(sites, func(s state.Site) bool { return s.Route() == host+path })
+		host, path, _ := sitespec.ParseRoute(route)
+		i := slices.IndexFunc(sites, func(s sitespec.Site) bool { return s.Route() == host+path })
 		if i < 0 {
 			return nil, fmt.Errorf("--web-rm: the service has no site %q: `meshswarm web ls` lists them", text)
 		}
@@ -48,18 +49,18 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []stri
 	}
 	warnings = droppedOptions(sites, added)
 	delete(spec.Labels, state.LabelWeb)
-	sites = state.MergeSites(sites, added...)
+	sites = sitespec.MergeSites(sites, added...)
 	if len(sites) > 0 {
 		if spec.Labels == nil {
 			spec.Labels = map[string]string{}
 		}
-		spec.Labels[state.LabelWeb] = state.FormatSites(sites)
+		spec.Labels[state.LabelWeb] = sitespec.FormatSites(sites)
 	}
 	return warnings, nil
 }
 
 // droppedOptions warns about the options that added sites drop from the sites that they replace.
-func droppedOptions(sites, added []state.Site) (warnings []string) {
+func droppedOptions(sites, added []sitespec.Site) (warnings []string) {
 	for _, now := range added {
 		was := SiteFor(now, sites)
 		if was == nil || was.Path != now.Path {
@@ -126,7 +127,7 @@ func shellWord(text string) string {
 }
 
 // SiteFor returns the site among sites that would serve the route of other, or nil. The longest path wins.
-func SiteFor(other state.Site, sites []state.Site) (found *state.Site) {
+func SiteFor(other sitespec.Site, sites []sitespec.Site) (found *sitespec.Site) {
 	for i, s := range sites {
 		matches := s.Host == other.Host && strings.HasPrefix(other.Path+"/", s.Path+"/")
 		isLongest := found == nil || len(s.Path) > len(found.Path)
@@ -142,7 +143,7 @@ func SiteFor(other state.Site, sites []state.Site) (found *state.Site) {
 // The managers cannot check this, because they receive the services of a stack one at a time.
 func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Service,
 	specs ...swarm.ServiceSpec) (int, error) {
-	asks := func(s state.Site) bool { return s.AuthURL != "" || s.Default }
+	asks := func(s sitespec.Site) bool { return s.AuthURL != "" || s.Default }
 	first := slices.IndexFunc(specs, func(s swarm.ServiceSpec) bool {
 		return slices.ContainsFunc(state.SitesOf(s.Labels), asks)
 	})
@@ -163,10 +164,10 @@ func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Servic
 	for _, s := range specs {
 		labels[s.Name] = s.Labels
 	}
-	var all []state.ServiceSite
+	var all []sitespec.ServiceSite
 	for name := range labels {
 		for _, site := range state.SitesOf(labels[name]) {
-			all = append(all, state.ServiceSite{Service: name, Site: &site})
+			all = append(all, sitespec.ServiceSite{Service: name, Site: &site})
 		}
 	}
 	for i, s := range specs {
@@ -175,7 +176,7 @@ func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Servic
 				if site.Default && o.Default && o.Host != site.Host {
 					err := fmt.Errorf("site %s cannot have the option default, because site %s of service %s has "+
 						"it: only one host can be the default", site.Route(), o.Route(), o.Service)
-					return i, &state.SiteError{Route: site.Route(), Option: "default", Err: err}
+					return i, &sitespec.SiteError{Route: site.Route(), Option: "default", Err: err}
 				}
 			}
 			if site.AuthURL == "" {
@@ -183,7 +184,7 @@ func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Servic
 			}
 			if _, _, err := site.FindAuthSite(s.Labels[state.LabelStack], all); err != nil {
 				err = fmt.Errorf("site %s: %w", site.Route(), err)
-				return i, &state.SiteError{Route: site.Route(), Option: "auth-url", Err: err}
+				return i, &sitespec.SiteError{Route: site.Route(), Option: "auth-url", Err: err}
 			}
 		}
 	}
@@ -234,4 +235,4 @@ func PrintSites(ctx context.Context, w io.Writer, node *client.Client, specs ...
 }
 
 // Sites returns the service's sites, for the template of `service inspect --pretty`.
-func (v serviceView) Sites() []state.Site { return state.SitesOf(v.Spec.Labels) }
+func (v serviceView) Sites() []sitespec.Site { return state.SitesOf(v.Spec.Labels) }

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // useSiteVersions replaces the names of the secrets in a service's sites by the names of the versions that have the
@@ -27,7 +28,7 @@ func (plan *stackPlan) useSiteVersions(spec *swarm.ServiceSpec) {
 		})
 	}
 	if len(sites) > 0 {
-		spec.Labels[state.LabelWeb] = state.FormatSites(sites)
+		spec.Labels[state.LabelWeb] = sitespec.FormatSites(sites)
 	}
 }
 
@@ -79,7 +80,7 @@ func (plan *stackPlan) losses() []loss {
 }
 
 // sites returns the stack's sites before and after the deploy.
-func (plan *stackPlan) sites() (before, after []state.Site) {
+func (plan *stackPlan) sites() (before, after []sitespec.Site) {
 	for _, s := range plan.have.sortedServices() {
 		before = append(before, state.SitesOf(s.Spec.Labels)...)
 	}
@@ -104,7 +105,7 @@ func (plan *stackPlan) endsCopies(have *swarm.ServiceSpec) bool {
 	return deploy.HasCopies(have) && !slices.ContainsFunc(plan.wanted, keepsCopies)
 }
 
-func siteLosses(before, after []state.Site) (losses []loss) {
+func siteLosses(before, after []sitespec.Site) (losses []loss) {
 	for _, was := range before {
 		now := service.SiteFor(was, after)
 		l := loss{remedy: fmt.Sprintf("list %s under x-web", was), protection: true}

@@ -7,6 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // A service that keeps a route until it has moved must not have two default hosts meanwhile.
@@ -23,7 +24,7 @@ func TestDefaultMovesBesideARoute(t *testing.T) {
 }
 
 func TestSiteLosses(t *testing.T) {
-	sites := func(label string) []state.Site { return state.SitesOf(map[string]string{state.LabelWeb: label}) }
+	sites := func(label string) []sitespec.Site { return state.SitesOf(map[string]string{state.LabelWeb: label}) }
 	const shop, admin = "a.test:80 ", "a.test/admin:80,auth=users "
 	for _, c := range []struct{ before, after, want string }{
 		{shop + admin, shop + admin, ""},

@@ -10,6 +10,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // The ends of messages.
@@ -49,7 +51,7 @@ type Checker struct {
 	own          []*swarm.ServiceSpec
 	ours, others *references
 	// othersSites is readOthersSites, which runs only once.
-	othersSites func() []state.Site
+	othersSites func() []sitespec.Site
 	// planned holds the new networks, secrets and configs that were checked separately, so services may refer to them.
 	planned map[reference]bool
 	// owners caches, for ownerOf, the stack that owns each name. Its keys have no Stack.
@@ -166,7 +168,7 @@ func (c *Checker) Service(s *swarm.ServiceSpec) (denials []api.Denial) {
 				continue
 			}
 		}
-		deny(u.key, u.item, state.Clip(u.what, 200)+" "+u.why)
+		deny(u.key, u.item, reason.Clip(u.what, 200)+" "+u.why)
 	}
 	return denials
 }
@@ -193,7 +195,7 @@ func (c *Checker) Exits() (exits []string) {
 	for _, s := range c.own {
 		for _, u := range c.uses(s) {
 			if u.leadsOut {
-				exits = append(exits, fmt.Sprintf("service %s has %s", s.Name, state.Clip(u.what, 200)))
+				exits = append(exits, fmt.Sprintf("service %s has %s", s.Name, reason.Clip(u.what, 200)))
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // eachField calls found for each field below v that has no fields itself. While found runs, that field has a value.
@@ -114,7 +115,7 @@ func TestOtherFields(t *testing.T) {
 			WorkingDir Cmd Detach`},
 		{api.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial ClosesPorts`},
 		{state.NodeCheck{}, `Paths Tasks Images Volumes Devices`}, // agent/apiserver drops Devices
-		{state.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
+		{sitespec.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
 			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate Public`},
 	} {
 		for _, field := range reflect.VisibleFields(reflect.TypeOf(c.value)) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // checkStack returns why an object with these labels is not in the scope, or "".
@@ -88,7 +89,7 @@ func (c *Checker) checkLabels(d *denials, labels, current map[string]string, all
 	}
 	for _, key := range unlistedLabels(labels, allowed) {
 		if old, has := current[key]; !has || old != labels[key] {
-			d.add("labels", key, "the label "+state.Clip(key, 200)+" "+needsAdmin)
+			d.add("labels", key, "the label "+reason.Clip(key, 200)+" "+needsAdmin)
 		}
 	}
 	return true
@@ -111,7 +112,7 @@ func (c *Checker) Network(n *swarm.NetworkSpec) []api.Denial {
 	}
 	for _, name := range slices.Sorted(maps.Keys(valueOf(n.DriverConfiguration).Options)) {
 		if !slices.Contains(freeNetworkOptions, name) {
-			d.add("driver_opts", name, "the option "+state.Clip(name, 200)+" "+needsAdmin)
+			d.add("driver_opts", name, "the option "+reason.Clip(name, 200)+" "+needsAdmin)
 		}
 	}
 	// A subnet could use up the swarm's pool, or hide the machines of a real network.
@@ -158,7 +159,7 @@ func (c *Checker) checkContent(kind state.Kind, a swarm.Annotations, old *swarm.
 	}
 	hasVersions := base != "" && c.hasVersions(kind, base, stack)
 	if base != "" && !hasVersions {
-		d.add("labels", state.LabelVersionOf, "a version of "+state.Clip(base, 200)+" "+needsAdmin)
+		d.add("labels", state.LabelVersionOf, "a version of "+reason.Clip(base, 200)+" "+needsAdmin)
 	}
 	// A version's name has at most 53 characters of base, a dash and a suffix of 10, to fit the limit of 64.
 	isVersion := hasVersions && strings.HasPrefix(a.Name, fmt.Sprintf("%.53s-", base))

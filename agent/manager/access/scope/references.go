@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // The kinds of references that are no objects of the store. A device is a volume with a driver or options.
@@ -132,7 +133,7 @@ func expansions(template, service string) *regexp.Regexp {
 }
 
 // authHost returns the host in a site's auth-url, or "".
-func authHost(site state.Site) string {
+func authHost(site sitespec.Site) string {
 	u, err := url.Parse(site.AuthURL)
 	if err != nil {
 		return ""
@@ -140,8 +141,8 @@ func authHost(site state.Site) string {
 	return strings.ToLower(strings.TrimSuffix(u.Hostname(), "."))
 }
 
-// authServices returns the services that may answer a site's auth-url, as in state.Site.FindAuthSite.
-func authServices(stack string, site state.Site) []string {
+// authServices returns the services that may answer a site's auth-url, as in sitespec.Site.FindAuthSite.
+func authServices(stack string, site sitespec.Site) []string {
 	host := authHost(site)
 	if host == "" {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const webKey = "x-web"
@@ -54,7 +55,7 @@ func (c *Checker) siteUses(s *swarm.ServiceSpec) (uses []use) {
 
 // hostUse returns the use of a site's host. Sites on one host share its cookies and its certificate. A rate and the
 // guards also apply to the paths below their site, and the option public escapes those of the sites above.
-func (c *Checker) hostUse(site state.Site) use {
+func (c *Checker) hostUse(site sitespec.Site) use {
 	u := use{key: webKey, item: site.Host, what: "the domain " + site.Host, shared: true}
 	if !c.hasDomain(site.Host) {
 		u.why, u.id = "is not one of yours: an admin allows it with `meshswarm access update --domain-add`",
@@ -74,12 +75,12 @@ func (c *Checker) hostUse(site state.Site) use {
 // sharedGuards returns the options with which a site on a shared host affects the guards of other stacks. Its own allow
 // or auth-url counts if it replaces theirs, and if their paths inherit it. The users of auth are in a secret that the
 // deployer may change anyway.
-func (c *Checker) sharedGuards(site state.Site) string {
+func (c *Checker) sharedGuards(site sitespec.Site) string {
 	if !c.v.InheritsGuards() {
 		return ""
 	}
 
-	var allow state.Lines
+	var allow sitespec.Lines
 	var authURL string
 	var hasAuth bool
 	for _, other := range c.othersSites() {
@@ -99,7 +100,7 @@ func (c *Checker) sharedGuards(site state.Site) string {
 }
 
 // readOthersSites returns the sites of the services outside the scope.
-func (c *Checker) readOthersSites() (sites []state.Site) {
+func (c *Checker) readOthersSites() (sites []sitespec.Site) {
 	for _, s := range c.v.Services() {
 		if !c.owns(s.Spec.Labels) {
 			sites = append(sites, s.Sites()...)
@@ -109,11 +110,11 @@ func (c *Checker) readOthersSites() (sites []state.Site) {
 }
 
 // isAbove reports whether the path of a is that of b, or a prefix of it.
-func isAbove(a, b state.Site) bool { return strings.HasPrefix(b.Path+"/", a.Path+"/") }
+func isAbove(a, b sitespec.Site) bool { return strings.HasPrefix(b.Path+"/", a.Path+"/") }
 
 // isOwnAuthURL reports whether only a site of the scope can answer an auth-url. Nodes would pass another site's answer
 // on to the client, past that site's own guards.
-func (c *Checker) isOwnAuthURL(site state.Site, stack string) bool {
+func (c *Checker) isOwnAuthURL(site sitespec.Site, stack string) bool {
 	host := authHost(site)
 	if c.others.has(kindHost, host) {
 		return false
@@ -151,8 +152,8 @@ func (c *Checker) reachedByAuthURL(s *swarm.ServiceSpec) (texts []string) {
 
 // unlistedOptions returns the options of a site that need an admin; "" if none. These are all that are not listed as
 // free below: options that affect other sites, and any new option.
-func unlistedOptions(s state.Site) string {
-	free := state.Site{
+func unlistedOptions(s sitespec.Site) string {
+	free := sitespec.Site{
 		Host: s.Host, Path: s.Path, Port: s.Port, HTTP: s.HTTP, Strip: s.Strip, H2C: s.H2C, Log: s.Log,
 		Standby: s.Standby, Redirect: s.Redirect, Auth: s.Auth, Cert: s.Cert, Key: s.Key, TLS: s.TLS, Sticky: s.Sticky,
 		Timeout: s.Timeout, Compress: s.Compress, HSTS: s.HSTS, Headers: s.Headers, RequestHeaders: s.RequestHeaders,

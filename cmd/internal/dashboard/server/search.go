@@ -6,7 +6,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
-	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -75,7 +75,7 @@ func searchLogs(ctx context.Context, manager api.Client, q logs.Query) (result f
 func newFoundLine(l logs.Line) foundLine {
 	line := foundLine{
 		Time: millis(l.Time), Service: l.Source.Service, Node: l.Source.Node, Slot: l.Source.Slot,
-		Hook: l.Source.Hook, Deploy: l.Source.Deploy, Text: state.Clip(string(l.Text), maxFoundText),
+		Hook: l.Source.Hook, Deploy: l.Source.Deploy, Text: reason.Clip(string(l.Text), maxFoundText),
 		Gap: l.Stream == logs.Gap,
 	}
 	if l.Source.Kind == logs.Requests && !line.Gap {

@@ -1,4 +1,4 @@
-package state
+package sitespec
 
 import (
 	"errors"
@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/meshswarm/meshswarm/internal/spelling"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 const (
@@ -50,7 +51,7 @@ var siteOptions = []siteOption{
 	{"strip", "", func(s *Site) any { return &s.Strip }, nil},
 	{"h2c", "", func(s *Site) any { return &s.H2C }, nil},
 	{"log", "", func(s *Site) any { return &s.Log }, nil},
-	{"redirect", "HOST", func(s *Site) any { return &s.Redirect }, parseHost},
+	{"redirect", "HOST", func(s *Site) any { return &s.Redirect }, ParseHost},
 	{"auth", "SECRET", func(s *Site) any { return &s.Auth }, parseSecretName},
 	{"cert", "SECRET", func(s *Site) any { return &s.Cert }, parseSecretName},
 	{"key", "SECRET", func(s *Site) any { return &s.Key }, parseSecretName},
@@ -71,6 +72,14 @@ var siteOptions = []siteOption{
 	{"max-body", "SIZE", func(s *Site) any { return &s.MaxBody }, parseSize},
 	{"rate", "N/m", func(s *Site) any { return &s.Rate }, parseRate},
 	{"public", "", func(s *Site) any { return &s.Public }, nil},
+}
+
+// OptionNames returns the names of all options, in the order in which they are written.
+func OptionNames() (names []string) {
+	for _, o := range siteOptions {
+		names = append(names, o.name)
+	}
+	return names
 }
 
 // listOptions also take several values at once, separated by commas.
@@ -152,14 +161,11 @@ func (o siteOption) overrides(s *Site, value string) bool {
 func (s *Site) SetOption(name, value string, hasValue bool) error {
 	i := slices.IndexFunc(siteOptions, func(o siteOption) bool { return o.name == name })
 	if i < 0 {
-		var names []string
-		for _, o := range siteOptions {
-			names = append(names, o.name)
-		}
+		names := OptionNames()
 		if hint := spelling.DidYouMean("", name, names); hint != "" {
 			return fmt.Errorf("unknown option %q%s", name, hint)
 		}
-		return fmt.Errorf("unknown option %q: there are %s", Clip(name, 64), strings.Join(names, ", "))
+		return fmt.Errorf("unknown option %q: there are %s", reason.Clip(name, 64), strings.Join(names, ", "))
 	}
 	o := siteOptions[i]
 	had := o.values(s)
@@ -216,8 +222,11 @@ func quoteIfNeeded(value string) string {
 	return value
 }
 
+// IsSecretName reports whether a text can name a secret.
+func IsSecretName(text string) bool { return secretName.MatchString(text) }
+
 func parseSecretName(text string) (string, error) {
-	if !secretName.MatchString(text) {
+	if !IsSecretName(text) {
 		return "", errors.New("it needs a name of a secret")
 	}
 	return text, nil
@@ -245,7 +254,7 @@ func parseHeaderName(text string) (string, error) {
 	name := textproto.CanonicalMIMEHeaderKey(text)
 	switch {
 	case !headerName.MatchString(name):
-		return "", fmt.Errorf("%q is no name of a header", Clip(text, 64))
+		return "", fmt.Errorf("%q is no name of a header", reason.Clip(text, 64))
 	case slices.Contains(framingHeaders, textproto.CanonicalMIMEHeaderKey(strings.ReplaceAll(name, "_", "-"))):
 		return "", fmt.Errorf("%s belongs to HTTP itself, and cannot be set", name)
 	}
@@ -272,8 +281,8 @@ func parseAuthHeader(text string) (string, error) {
 	return parseHeaderName(text)
 }
 
-// parseSubnet reads a subnet, or an address as the subnet that has only it.
-func parseSubnet(text string) (netip.Prefix, error) {
+// ParseSubnet reads a subnet, or an address as the subnet that has only it.
+func ParseSubnet(text string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(text); err == nil {
 		return a.Unmap().Prefix(a.Unmap().BitLen())
 	}
@@ -282,9 +291,9 @@ func parseSubnet(text string) (netip.Prefix, error) {
 }
 
 func parseAllowed(text string) (string, error) {
-	p, err := parseSubnet(text)
+	p, err := ParseSubnet(text)
 	if err != nil || p.Addr().Is4In6() {
-		return "", fmt.Errorf("%q is neither an IP address nor a subnet such as 10.0.0.0/8", Clip(text, 64))
+		return "", fmt.Errorf("%q is neither an IP address nor a subnet such as 10.0.0.0/8", reason.Clip(text, 64))
 	}
 	if written, err := netip.ParsePrefix(text); err == nil && written != p {
 		return "", fmt.Errorf("%s is ambiguous: write %s for one address, or %s for the whole subnet", text,

@@ -1,9 +1,6 @@
-package state
+package sitespec
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 // Clients says which clients a site admits because of its domain.
 type Clients int
@@ -158,20 +155,4 @@ func clientsOf(host string) Clients {
 		return PrivateClients
 	}
 	return AnyClients
-}
-
-// InheritsGuards reports whether the swarm's level has the rules of GuardsOf. Before that, all sites are Legacy.
-func (v View) InheritsGuards() bool { return v.Level() >= firstGuardedLevel }
-
-// OpenRoutes returns Cluster.OpenRoutes.
-func (v View) OpenRoutes() []string {
-	if c := v.Cluster(); c != nil {
-		return c.OpenRoutes
-	}
-	return nil
-}
-
-// IsLegacy returns ServiceSite.Legacy for one of the sites.
-func (w *AssignedWeb) IsLegacy(s Site) bool {
-	return !w.Inherits || slices.Contains(w.Open, s.Route())
 }

@@ -1,4 +1,4 @@
-package agent
+package imageupkeep
 
 import (
 	"cmp"
@@ -77,14 +77,14 @@ func ownImages(v state.View, unpublished func(names []string) []string) (uses []
 	return uses
 }
 
-func (u *imageUpkeep) ownImages(ctx context.Context, v state.View) []imageUse {
+func (u *Upkeep) ownImages(ctx context.Context, v state.View) []imageUse {
 	pullable := func(_ context.Context, name string) bool { return isPullable(v, name) }
 	return ownImages(v, func(names []string) []string { return u.unpublished.Among(ctx, names, pullable, time.Now()) })
 }
 
-// backupGaps returns the images that a recovery from an off-site backup would lack. It returns nil if the swarm has no
+// BackupGaps returns the images that a recovery from an off-site backup would lack. It returns nil if the swarm has no
 // off-site backups.
-func (u *imageUpkeep) backupGaps(v state.View) []state.BackupGap {
+func (u *Upkeep) BackupGaps(v state.View) []state.BackupGap {
 	if !control.HasOffSiteBackups(v) {
 		return nil
 	}
@@ -103,7 +103,7 @@ func imageGaps(b *state.Backups, uses []imageUse) (gaps []state.BackupGap) {
 }
 
 // ToBackUp implements keeper.Images.
-func (u *imageUpkeep) ToBackUp(ctx context.Context, v state.View) map[string]string {
+func (u *Upkeep) ToBackUp(ctx context.Context, v state.View) map[string]string {
 	uses := u.ownImages(ctx, v)
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
@@ -136,20 +136,20 @@ func knownID(v state.View, use imageUse) (id string, isExact bool) {
 }
 
 // Open implements keeper.Images.
-func (u *imageUpkeep) Open(ctx context.Context, id, name string) (*snapshot.ImageReader, error) {
+func (u *Upkeep) Open(ctx context.Context, id, name string) (*snapshot.ImageReader, error) {
 	return u.exchange.Open(ctx, id, name)
 }
 
-// backupID implements imagecopy.Config.BackupID.
-func (u *imageUpkeep) backupID(name string) string {
+// BackupID implements imagecopy.Config.BackupID.
+func (u *Upkeep) BackupID(name string) string {
 	if v, isManager := u.view(); isManager {
 		return backupsOf(v).NamedImages[name].ID
 	}
 	return ""
 }
 
-// openOffSite implements imagecopy.Config.OffSite.
-func (u *imageUpkeep) openOffSite(ctx context.Context, id string) (*snapshot.ImageReader, error) {
+// OpenOffSite implements imagecopy.Config.OffSite.
+func (u *Upkeep) OpenOffSite(ctx context.Context, id string) (*snapshot.ImageReader, error) {
 	v, isManager := u.view()
 	if !isManager || !mayRestoreImage(v, id) {
 		return nil, snapshot.ErrNoImage

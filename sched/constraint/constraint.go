@@ -1,4 +1,6 @@
-package sched
+// Package constraint reads placement constraints such as "node.labels.zone == a", and matches nodes against them, as
+// Swarm does. Check also refuses constraints that no node could ever satisfy.
+package constraint
 
 import (
 	"fmt"
@@ -28,14 +30,15 @@ type constraint struct {
 	not        bool
 }
 
-// constraints must all hold. One that cannot be parsed, or whose key is unknown, never does.
-type constraints struct {
+// List is a spec's constraints, which must all hold. One that cannot be parsed, or whose key is unknown, never does.
+type List struct {
 	all     []constraint
 	invalid []string // those that cannot be parsed
 }
 
-func parseConstraints(exprs []string) constraints {
-	var c constraints
+// Parse reads constraints. It accepts any text, because stored specs may be invalid; Check says what is wrong.
+func Parse(exprs []string) List {
+	var c List
 	for _, e := range exprs {
 		one, err := parseConstraint(e)
 		if err != nil {
@@ -65,11 +68,16 @@ func parseConstraint(expr string) (constraint, error) {
 	return constraint{}, fmt.Errorf("constraint expected one operator from ==, !=: %q", expr)
 }
 
-// any reports whether there are any constraints.
-func (cs constraints) any() bool { return len(cs.all) > 0 || len(cs.invalid) > 0 }
+// Len returns the number of constraints.
+func (cs List) Len() int { return len(cs.invalid) + len(cs.all) }
 
-// texts returns all constraints as they were written.
-func (cs constraints) texts() []string {
+// Holds reports whether a node satisfies the constraint with an index in Texts.
+func (cs List) Holds(i int, n *state.Node) bool {
+	return i >= len(cs.invalid) && cs.all[i-len(cs.invalid)].match(n)
+}
+
+// Texts returns all constraints as they were written.
+func (cs List) Texts() []string {
 	list := slices.Clone(cs.invalid)
 	for i := range cs.all {
 		list = append(list, cs.all[i].text)
@@ -77,7 +85,16 @@ func (cs constraints) texts() []string {
 	return list
 }
 
-func (cs constraints) match(n *state.Node) bool {
+// SelectsNodes reports whether a constraint asks for particular nodes, by their ID, name, address or labels.
+func (cs List) SelectsNodes() bool {
+	return slices.ContainsFunc(cs.all, func(c constraint) bool {
+		key := strings.ToLower(c.key)
+		return !c.not && key != "node.role" && !strings.HasPrefix(key, "node.platform.")
+	})
+}
+
+// Match reports whether a node satisfies all constraints.
+func (cs List) Match(n *state.Node) bool {
 	if len(cs.invalid) > 0 {
 		return false
 	}
@@ -89,8 +106,8 @@ func (cs constraints) match(n *state.Node) bool {
 	return true
 }
 
-// broken returns the first constraint that a node does not satisfy, with the node's value, or "" if it satisfies all.
-func (cs constraints) broken(n *state.Node) string {
+// Broken returns the first constraint that a node does not satisfy, with the node's value, or "" if it satisfies all.
+func (cs List) Broken(n *state.Node) string {
 	if len(cs.invalid) > 0 {
 		return fmt.Sprintf("%q is no constraint", cs.invalid[0])
 	}
@@ -119,7 +136,7 @@ func (c *constraint) match(n *state.Node) bool {
 	case strings.EqualFold(c.key, "node.ip"):
 		return c.matchIP(what)
 	case strings.EqualFold(c.key, "node.platform.arch"):
-		return strings.EqualFold(arch(c.value), arch(what)) != c.not // nodes report "x86_64" for "amd64"
+		return strings.EqualFold(Arch(c.value), Arch(what)) != c.not // nodes report "x86_64" for "amd64"
 	}
 	return strings.EqualFold(c.value, what) != c.not
 }
@@ -141,11 +158,18 @@ func (c *constraint) of(n *state.Node) (value string, known bool) {
 	case key == "node.platform.arch":
 		return n.Description.Platform.Architecture, true
 	}
-	return label(n, c.key)
+	return Label(n, c.key)
 }
 
-// label returns a node's value for "node.labels.X" or "engine.labels.X", or false if key is neither.
-func label(n *state.Node, key string) (value string, known bool) {
+// IsLabel reports whether a key is "node.labels.X" or "engine.labels.X".
+func IsLabel(key string) bool {
+	_, isNodes := cutFold(key, nodeLabels)
+	_, isEngines := cutFold(key, engineLabels)
+	return isNodes || isEngines
+}
+
+// Label returns a node's value for "node.labels.X" or "engine.labels.X", or false if key is neither.
+func Label(n *state.Node, key string) (value string, known bool) {
 	if name, ok := cutFold(key, nodeLabels); ok {
 		return n.Spec.Labels[name], true
 	}
@@ -175,4 +199,16 @@ func (c *constraint) matchIP(addr string) bool {
 		return p.Contains(ip.Unmap()) != c.not
 	}
 	return false
+}
+
+// Arch returns the same spelling for both names of an architecture, that of uname and that of Go.
+func Arch(a string) string {
+	a = strings.ToLower(a)
+	switch a {
+	case "x86_64":
+		return "amd64"
+	case "aarch64":
+		return "arm64"
+	}
+	return a
 }

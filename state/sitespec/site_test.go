@@ -1,4 +1,4 @@
-package state
+package sitespec
 
 import (
 	"bufio"
@@ -102,7 +102,7 @@ func TestFindAuthSite(t *testing.T) {
 		"sso_server": "sso.test:9000 old.test,redirect=sso.test off.test,status=404",
 		"shop_app":   "app.test:80,auth-url=http://login *.test:80,default",
 	} {
-		for _, s := range SitesOf(map[string]string{LabelWeb: label}) {
+		for _, s := range mustParse(t, label) {
 			all = append(all, ServiceSite{Service: service, Site: &s})
 		}
 	}
@@ -132,7 +132,7 @@ func TestFindAuthSite(t *testing.T) {
 func TestAuthErrorMarks(t *testing.T) {
 	var all []ServiceSite
 	label := "hush.test/hush:80 hush.test,status=404"
-	for _, s := range SitesOf(map[string]string{LabelWeb: label}) {
+	for _, s := range mustParse(t, label) {
 		all = append(all, ServiceSite{Service: "hush", Site: &s})
 	}
 	for url, advice := range map[string]string{
@@ -162,10 +162,19 @@ func TestInherit(t *testing.T) {
 		{"header=A:1,header=B:1", "header=A:2", "header=B:1", "header=A:2,header=B:1"},
 		{"log,cert=c,key=k", "http", "log cert=c key=k", "http,log"},
 	} {
-		sites := SitesOf(map[string]string{LabelWeb: "old.test:1," + c[0] + " a.test:1," + c[1]})
+		sites := mustParse(t, "old.test:1,"+c[0]+" a.test:1,"+c[1])
 		lacks, both := sites[1].Inherit(sites[0])
 		if strings.Join(lacks, " ") != c[2] || both.String() != "a.test:1,"+c[3] {
 			t.Errorf("%q: got %q, %s", c, lacks, both)
 		}
 	}
+}
+
+func mustParse(t *testing.T, label string) []Site {
+	t.Helper()
+	sites, err := ParseSites(label)
+	if err != nil {
+		t.Fatalf("ParseSites(%q): %v", label, err)
+	}
+	return sites
 }

@@ -1,16 +1,14 @@
-package control
+// Package swarmevents turns the commits of a manager's store into the events that `docker events` shows. One goroutine
+// follows the store (Buffer.Run), and each client reads from a channel of its own.
+package swarmevents
 
 import (
-	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/events"
-	"github.com/docker/docker/api/types/filters"
-	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
@@ -25,9 +23,9 @@ const (
 	storePoll = time.Second
 )
 
-// EventBuffer turns the commits of the manager's store into Docker's events, and keeps the recent ones.
-type EventBuffer struct {
-	cluster func() (Cluster, bool)
+// Buffer turns the commits of the manager's store into Docker's events, and keeps the recent ones.
+type Buffer struct {
+	store func() *state.Store
 	// refreshes makes Run check the store at once. ended is closed when Run has returned.
 	refreshes, ended chan struct{}
 
@@ -40,29 +38,23 @@ type EventBuffer struct {
 	until    time.Time
 	progress chan struct{} // closed when index grows
 	past     []events.Message
-	readers  map[*eventReader]struct{}
+	readers  map[chan events.Message]struct{}
 }
 
-// eventReader is one client.
-type eventReader struct {
-	Events chan events.Message
-	late   bool // it missed an event; Events is closed
-}
-
-// NewEventBuffer returns a buffer for the events after now.
-func NewEventBuffer(cluster func() (Cluster, bool), now time.Time) *EventBuffer {
-	return &EventBuffer{
-		cluster:   cluster,
+// NewBuffer returns a buffer for the events after now. store returns nil while the node is no manager.
+func NewBuffer(store func() *state.Store, now time.Time) *Buffer {
+	return &Buffer{
+		store:     store,
 		since:     now,
 		refreshes: make(chan struct{}),
 		ended:     make(chan struct{}),
 		progress:  make(chan struct{}),
-		readers:   map[*eventReader]struct{}{},
+		readers:   map[chan events.Message]struct{}{},
 	}
 }
 
 // Run follows one store after another, until ctx ends.
-func (b *EventBuffer) Run(ctx context.Context) {
+func (b *Buffer) Run(ctx context.Context) {
 	defer close(b.ended)
 	stop := func() {}
 	for {
@@ -93,10 +85,9 @@ func (b *EventBuffer) Run(ctx context.Context) {
 }
 
 // stores returns the node's present store and the one that Run follows; nil for none.
-func (b *EventBuffer) stores() (now, following *state.Store) {
-	if c, ok := b.cluster(); ok {
-		now = c.Store()
-	}
+func (b *Buffer) stores() (now, following *state.Store) {
+	now = b.store()
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return now, b.following
@@ -104,7 +95,7 @@ func (b *EventBuffer) stores() (now, following *state.Store) {
 
 // Refresh waits until Run follows the present store, so that the change that a request is about to make becomes an
 // event. It waits for at most storePoll.
-func (b *EventBuffer) Refresh(ctx context.Context) {
+func (b *Buffer) Refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, storePoll)
 	defer cancel()
 	for now, following := b.stores(); now != following; now, following = b.stores() {
@@ -119,7 +110,7 @@ func (b *EventBuffer) Refresh(ctx context.Context) {
 }
 
 // CatchUp waits until the events of all commits so far are published, for at most storePoll.
-func (b *EventBuffer) CatchUp(ctx context.Context) {
+func (b *Buffer) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, storePoll)
 	defer cancel()
 	b.Refresh(ctx)
@@ -145,7 +136,7 @@ func (b *EventBuffer) CatchUp(ctx context.Context) {
 }
 
 // follow starts to publish the events of a store. stop ends that, and waits until it has ended.
-func (b *EventBuffer) follow(ctx context.Context, store *state.Store) (stop func()) {
+func (b *Buffer) follow(ctx context.Context, store *state.Store) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	begun, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -166,7 +157,7 @@ func (b *EventBuffer) follow(ctx context.Context, store *state.Store) (stop func
 }
 
 // publishCreated publishes what was created since the last event: a swarm exists before its store is followed.
-func (b *EventBuffer) publishCreated(v state.View) {
+func (b *Buffer) publishCreated(v state.View) {
 	b.mu.Lock()
 	until := b.since
 	if b.until.After(until) { // it was too slow, and starts again
@@ -202,7 +193,7 @@ func (b *EventBuffer) publishCreated(v state.View) {
 	b.advance(v.Index(), until)
 }
 
-func (b *EventBuffer) publishCommit(c state.Commit) {
+func (b *Buffer) publishCommit(c state.Commit) {
 	b.mu.Lock()
 	before := c.Time.Before(b.since)
 	b.mu.Unlock()
@@ -214,7 +205,7 @@ func (b *EventBuffer) publishCommit(c state.Commit) {
 	b.advance(c.Index, c.Time)
 }
 
-func (b *EventBuffer) publishChange(c state.Change, at time.Time) {
+func (b *Buffer) publishChange(c state.Change, at time.Time) {
 	if e, ok := swarmEvent(c); ok {
 		e.Scope, e.Time, e.TimeNano = "swarm", at.Unix(), at.UnixNano()
 		b.publish(e)
@@ -222,7 +213,7 @@ func (b *EventBuffer) publishChange(c state.Change, at time.Time) {
 }
 
 // advance records up to where events are published.
-func (b *EventBuffer) advance(index uint64, until time.Time) {
+func (b *Buffer) advance(index uint64, until time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if until.After(b.until) {
@@ -233,7 +224,7 @@ func (b *EventBuffer) advance(index uint64, until time.Time) {
 	b.progress = make(chan struct{})
 }
 
-func (b *EventBuffer) publish(e events.Message) {
+func (b *Buffer) publish(e events.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.past) == maxEvents {
@@ -242,19 +233,19 @@ func (b *EventBuffer) publish(e events.Message) {
 	b.past = append(b.past, e)
 	for r := range b.readers {
 		select {
-		case r.Events <- e:
+		case r <- e:
 		default:
-			r.late = true
 			b.drop(r)
 		}
 	}
 }
 
-// Subscribe returns the recent events and a reader for new ones. end closes the reader.
-func (b *EventBuffer) Subscribe() (past []events.Message, r *eventReader, end func()) {
+// Subscribe returns the recent events and a channel with new ones. end closes the channel, and so does the buffer if
+// the client is too slow.
+func (b *Buffer) Subscribe() (past []events.Message, news <-chan events.Message, end func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r = &eventReader{Events: make(chan events.Message, maxPendingEvents)}
+	r := make(chan events.Message, maxPendingEvents)
 	b.readers[r] = struct{}{}
 	return append(past, b.past...), r, func() {
 		b.mu.Lock()
@@ -264,107 +255,9 @@ func (b *EventBuffer) Subscribe() (past []events.Message, r *eventReader, end fu
 }
 
 // drop closes a reader. The caller holds mu.
-func (b *EventBuffer) drop(r *eventReader) {
+func (b *Buffer) drop(r chan events.Message) {
 	if _, ok := b.readers[r]; ok {
 		delete(b.readers, r)
-		close(r.Events)
+		close(r)
 	}
-}
-
-// swarmEvent returns Docker's event for a change; false for an internal change, for which Docker has no event.
-func swarmEvent(c state.Change) (events.Message, bool) {
-	e := events.Message{Action: events.ActionUpdate}
-	object, changes := c.New, map[string]string{}
-	switch {
-	case c.Old == nil:
-		e.Action = events.ActionCreate
-	case c.New == nil:
-		e.Action, object = events.ActionRemove, c.Old
-	}
-	note := func(what, before, after string) {
-		if before == after {
-			return
-		}
-		if before != "" {
-			changes[what+".old"] = before
-		}
-		changes[what+".new"] = after
-	}
-	name := ""
-	switch o := object.(type) {
-	case *state.Service:
-		e.Type, e.Actor.ID, name = events.ServiceEventType, o.ID, o.Spec.Name
-		if old, ok := c.Old.(*state.Service); ok && c.New != nil {
-			note("image", imageOf(&old.Spec), imageOf(&o.Spec))
-			note("replicas", replicasOf(&old.Spec), replicasOf(&o.Spec))
-			note("updatestate", updateState(old), updateState(o))
-		}
-	case *state.Node:
-		e.Type, e.Actor.ID, name = events.NodeEventType, o.ID, o.Spec.Name
-		name = cmp.Or(name, o.Description.Hostname)
-		if old, ok := c.Old.(*state.Node); ok && c.New != nil {
-			note("availability", string(old.Spec.Availability), string(o.Spec.Availability))
-			note("role", string(old.Role), string(o.Role))
-			note("state", string(old.Status.State), string(o.Status.State))
-		}
-	case *state.Network:
-		e.Type, e.Actor.ID, name = events.NetworkEventType, o.ID, o.Spec.Name
-	case *state.Secret:
-		e.Type, e.Actor.ID, name = events.SecretEventType, o.ID, o.Spec.Name
-	case *state.Config:
-		e.Type, e.Actor.ID, name = events.ConfigEventType, o.ID, o.Spec.Name
-	default:
-		return e, false
-	}
-	if e.Action == events.ActionUpdate && len(changes) == 0 &&
-		c.Old.Head().Version.Index == c.New.Head().Version.Index {
-		return e, false
-	}
-	changes["name"] = name
-	e.Actor.Attributes = changes
-	return e, true
-}
-
-func imageOf(s *swarm.ServiceSpec) string {
-	if s.TaskTemplate.ContainerSpec == nil {
-		return ""
-	}
-	return s.TaskTemplate.ContainerSpec.Image
-}
-
-func replicasOf(s *swarm.ServiceSpec) string {
-	if s.Mode.Replicated == nil || s.Mode.Replicated.Replicas == nil {
-		return ""
-	}
-	return strconv.FormatUint(*s.Mode.Replicated.Replicas, 10)
-}
-
-func updateState(s *state.Service) string {
-	if s.UpdateStatus == nil {
-		return ""
-	}
-	return string(s.UpdateStatus.State)
-}
-
-// MatchEvent reports whether an event of the swarm matches the filters of Docker's client.
-func MatchEvent(f filters.Args, e events.Message) bool {
-	if !f.ExactMatch("type", string(e.Type)) || !f.ExactMatch("event", string(e.Action)) {
-		return false
-	}
-	if !f.ExactMatch("scope", e.Scope) || !f.MatchKVList("label", e.Actor.Attributes) {
-		return false
-	}
-	for _, kind := range []events.Type{
-		events.ContainerEventType, events.ImageEventType, events.VolumeEventType, events.DaemonEventType,
-		events.PluginEventType, events.ServiceEventType, events.NodeEventType, events.NetworkEventType,
-		events.SecretEventType, events.ConfigEventType,
-	} {
-		key := string(kind)
-		matches := kind == e.Type &&
-			(f.FuzzyMatch(key, e.Actor.ID) || f.FuzzyMatch(key, e.Actor.Attributes["name"]))
-		if f.Contains(key) && !matches {
-			return false
-		}
-	}
-	return true
 }

@@ -1,16 +1,14 @@
-package sched
+package constraint
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/state"
 )
 
-func TestCheckConstraints(t *testing.T) {
+func TestCheck(t *testing.T) {
 	for _, tc := range []struct {
 		exprs string // separated by commas
 		want  string // part of the error, or ""
@@ -51,7 +49,7 @@ func TestCheckConstraints(t *testing.T) {
 		{"node.role==boss", "manager or worker"},
 		{"node.ip==here", "want an IP address"},
 	} {
-		err := CheckConstraints(strings.Split(tc.exprs, ","))
+		err := Check(strings.Split(tc.exprs, ","))
 		_, never := err.(interface{ Unsatisfiable() })
 		switch {
 		case never != (strings.Contains(tc.want, "contradict") || strings.Contains(tc.want, `" and "`) ||
@@ -68,26 +66,17 @@ func TestCheckConstraints(t *testing.T) {
 // TestUnknownConstraintNeverMatches: no node satisfies a stored constraint that cannot be parsed.
 func TestUnknownConstraintNeverMatches(t *testing.T) {
 	for _, expr := range []string{"node.hostnam==host1", "node.hostnam!=host1", "no constraint"} {
-		c := parseConstraints([]string{expr})
-		if n := labelled("n1", "host1"); c.match(n) || c.broken(n) == "" {
+		c := Parse([]string{expr})
+		n := &state.Node{}
+		n.Description.Hostname = "host1"
+		if c.Match(n) || c.Broken(n) == "" {
 			t.Errorf("%s: matches", expr)
 		}
 	}
 }
 
-func labelled(id, hostname string, labels ...string) *state.Node {
-	n := &state.Node{ID: id, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
-	n.Description.Hostname = hostname
-	n.Spec.Labels = map[string]string{}
-	for _, l := range labels {
-		k, v, _ := strings.Cut(l, "=")
-		n.Spec.Labels[k] = v
-	}
-	return n
-}
-
 // A long list is not checked in quadratic time, because the check runs in a request on the leader.
-func TestCheckConstraintsManyAtOnce(t *testing.T) {
+func TestCheckManyAtOnce(t *testing.T) {
 	const n = 1000
 	for name, expr := range map[string]func(int) string{
 		"other values": func(i int) string { return fmt.Sprintf("node.hostname!=h%d", i) },
@@ -111,7 +100,7 @@ func TestCheckConstraintsManyAtOnce(t *testing.T) {
 			set.key = c.canonical()
 			comparisons += len(set.add(c))
 		}
-		if err := CheckConstraints(exprs); err != nil || comparisons > n {
+		if err := Check(exprs); err != nil || comparisons > n {
 			t.Errorf("%s: %d comparisons for %d constraints, error %v", name, comparisons, n, err)
 		}
 	}

@@ -1,8 +1,13 @@
-package agent
+// Package imageupkeep decides from the swarm's store which images a node has to keep. On managers it also keeps images
+// that are in no registry on two nodes and in backups, checks the registry logins of services, and has nodes fetch the
+// image of an update early. Package imagecopy moves the images.
+//
+// KeepOnTwoNodes, WatchLogins and PrefetchImages are loops, each for a goroutine of its own. The other methods may be
+// called concurrently.
+package imageupkeep
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -11,7 +16,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/worker/executor"
@@ -22,36 +26,48 @@ import (
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
-// imageUpkeep maintains the engine's images according to the swarm's store. On every node it removes unused images. On
-// managers it also keeps images that are in no registry on two nodes, and checks the registry logins of services.
-type imageUpkeep struct {
+// Config has the parts of the node that an Upkeep works with.
+type Config struct {
+	NodeID   string
+	Executor *executor.Executor
+	Exchange *imagecopy.Exchange
+	// AskRegistry returns an error if a registry does not give an image to a login.
+	AskRegistry func(ctx context.Context, name, auth string) error
+	// Cluster returns nil while no manager runs.
+	Cluster func() *manager.Cluster
+}
+
+// Upkeep maintains a node's images according to the swarm's store.
+type Upkeep struct {
 	nodeID      string
-	executor    *executor.Executor
 	exchange    *imagecopy.Exchange
 	twoNodes    *imagecopy.SecondNodes
 	logins      *imagecopy.Logins
 	unpublished *imagecopy.Unpublished
-	askRegistry apiserver.AskRegistry
-	cluster     func() *manager.Cluster // nil while no manager runs
-	log         *slog.Logger
+	cluster     func() *manager.Cluster
 }
 
-// imagePeers returns the other nodes that are up, and so can be asked for an image.
-func imagePeers(a state.Assignments, self string) []imagecopy.Peer {
-	var out []imagecopy.Peer
-	for id, n := range a.Nodes {
-		if id != self && !n.Down && n.Mesh.Addr.IsValid() {
-			out = append(out, imagecopy.Peer{
-				ID: id, Hostname: n.Hostname, Addr: n.Mesh.Addr, Manager: n.ControlAddr != "",
-			})
-		}
+// New returns an Upkeep. The caller runs its loops.
+func New(cfg Config) *Upkeep {
+	logins := &imagecopy.Logins{Exchange: cfg.Exchange, Pull: cfg.Executor.Fetch, Ask: cfg.AskRegistry}
+	return &Upkeep{
+		nodeID:   cfg.NodeID,
+		exchange: cfg.Exchange,
+		twoNodes: &imagecopy.SecondNodes{
+			Exchange:    cfg.Exchange,
+			Self:        cfg.NodeID,
+			NeedsLogin:  logins.Needed,
+			HidesOrigin: cfg.Executor.HidesOrigin,
+		},
+		logins:      logins,
+		unpublished: &imagecopy.Unpublished{Exchange: cfg.Exchange, HidesOrigin: cfg.Executor.HidesOrigin},
+		cluster:     cfg.Cluster,
 	}
-	return out
 }
 
-// runsImage reports whether a node has a task with an image, or may take over the volumes of such a task. It reads this
+// RunsImage reports whether a node has a task with an image, or may take over the volumes of such a task. It reads this
 // manager's store, so on workers it is always false.
-func (u *imageUpkeep) runsImage(nodeID, name string) bool {
+func (u *Upkeep) RunsImage(nodeID, name string) bool {
 	c := u.cluster()
 	if c == nil {
 		return false
@@ -77,23 +93,23 @@ const (
 )
 
 // view returns this manager's store, and false on a worker.
-func (u *imageUpkeep) view() (state.View, bool) {
+func (u *Upkeep) view() (state.View, bool) {
 	if c := u.cluster(); c != nil {
 		return c.Store().View(), true
 	}
 	return state.View{}, false
 }
 
-// recorded implements imagecopy.Config.Recorded.
-func (u *imageUpkeep) recorded(name string) *state.Image {
+// Recorded implements imagecopy.Config.Recorded.
+func (u *Upkeep) Recorded(name string) *state.Image {
 	if v, isManager := u.view(); isManager {
 		return v.Image(name)
 	}
 	return nil
 }
 
-// hasBuilt reports whether a deploy has built one of the recorded images in this node's engine.
-func (u *imageUpkeep) hasBuilt() bool {
+// HasBuilt reports whether a deploy has built one of the recorded images in this node's engine.
+func (u *Upkeep) HasBuilt() bool {
 	v, isManager := u.view()
 	return isManager && slices.ContainsFunc(v.Images(), func(i *state.Image) bool {
 		isAdmins := !slices.ContainsFunc(i.Names, imagename.IsReserved) // deployers have a builder of their own
@@ -111,9 +127,8 @@ func isPullable(v state.View, name string) bool {
 	return imagecopy.DigestOf(name) != "" && !inNoRegistry
 }
 
-// keepOnTwoNodes keeps the images that no registry has on two nodes, while this node is a manager.
-func (u *imageUpkeep) keepOnTwoNodes(ctx context.Context) error {
-	u.twoNodes.HidesOrigin = u.executor.HidesOrigin
+// KeepOnTwoNodes keeps the images that no registry has on two nodes, while this node is a manager.
+func (u *Upkeep) KeepOnTwoNodes(ctx context.Context) error {
 	for range ctxtime.AlignedTicks(ctx, twoNodesEvery) {
 		var names []string
 		if v, isManager := u.view(); isManager {
@@ -159,16 +174,12 @@ func sharedImages(v state.View) (names []string) {
 	return names
 }
 
-// watchLogins checks the registry logins of services while this node is a manager. The leader also pulls their images
+// WatchLogins checks the registry logins of services while this node is a manager. The leader also pulls their images
 // before the logins expire (imagecopy.Logins).
-func (u *imageUpkeep) watchLogins(ctx context.Context) error {
+func (u *Upkeep) WatchLogins(ctx context.Context) error {
 	var tries sync.WaitGroup
 	defer tries.Wait()
-	u.logins.Pull = u.executor.Fetch
-	u.logins.Ask = func(ctx context.Context, name, auth string) error {
-		_, err := u.askRegistry(ctx, name, auth)
-		return err
-	}
+
 	for now := range ctxtime.AlignedTicks(ctx, loginsEvery) {
 		logins, leader := map[imagecopy.Login]bool{}, ""
 		if c := u.cluster(); c != nil {
@@ -215,9 +226,9 @@ func filesImages(v state.View) (names []string) {
 	return names
 }
 
-// needsImage implements imagecopy.Config.Needs. known is false on workers, and on a manager without a leader, which may
+// NeedsImage implements imagecopy.Config.Needs. known is false on workers, and on a manager without a leader, which may
 // not know the newest services unless it is the only one.
-func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
+func (u *Upkeep) NeedsImage(keys []string) (needed, known bool) {
 	c := u.cluster()
 	if c == nil {
 		return false, false
@@ -274,28 +285,23 @@ func stacksNeed(v state.View, keys []string) bool {
 	return inHistory || slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return has(&s.Spec) })
 }
 
-// withImages adds the problems with images to a manager's metrics: those on one node, images that a backup could
-// not restore, and refused registry logins.
-type withImages struct {
-	apiserver.StatsSource
-	images *imageUpkeep
-}
-
-// Stats implements apiserver.StatsSource.
-func (w withImages) Stats() api.Stats {
-	s := w.StatsSource.Stats()
-	for _, l := range w.images.twoNodes.Lone(time.Now()) {
+// AddProblems adds the problems with images to a manager's metrics: those on one node, images that a backup could not
+// restore, and refused registry logins.
+func (u *Upkeep) AddProblems(s *api.Stats) {
+	for _, l := range u.twoNodes.Lone(time.Now()) {
 		s.LoneImages = append(s.LoneImages, api.LoneImage{
 			Image: l.Name, NodeID: l.NodeID, Error: l.Err, Reasons: l.Reasons,
 		})
 	}
-	if c := w.images.cluster(); c != nil {
-		s.BackupGaps = w.images.backupGaps(c.Store().View())
-		for _, service := range c.Store().View().Services() {
-			if why := w.images.logins.Refusal(loginOf(service)); why != "" {
-				s.RefusedLogins = append(s.RefusedLogins, api.RefusedLogin{ServiceID: service.ID, Error: why})
-			}
+
+	v, isManager := u.view()
+	if !isManager {
+		return
+	}
+	s.BackupGaps = u.BackupGaps(v)
+	for _, service := range v.Services() {
+		if why := u.logins.Refusal(loginOf(service)); why != "" {
+			s.RefusedLogins = append(s.RefusedLogins, api.RefusedLogin{ServiceID: service.ID, Error: why})
 		}
 	}
-	return s
 }

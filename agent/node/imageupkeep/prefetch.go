@@ -1,4 +1,4 @@
-package agent
+package imageupkeep
 
 import (
 	"cmp"
@@ -23,9 +23,9 @@ type serviceUpdate struct {
 	version   uint64
 }
 
-// prefetchImages tells the nodes of a service to copy its new image as soon as an update begins, until ctx ends.
+// PrefetchImages tells the nodes of a service to copy its new image as soon as an update begins, until ctx ends.
 // Otherwise each node would begin only when the update reaches it.
-func (u *imageUpkeep) prefetchImages(ctx context.Context, store *state.Store) {
+func (u *Upkeep) PrefetchImages(ctx context.Context, store *state.Store) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	begun := map[serviceUpdate]context.CancelFunc{}
@@ -61,7 +61,7 @@ func isUpdating(s *state.Service) bool {
 	return !s.PendingDelete && (inProgress || s.PreStart != nil)
 }
 
-func (u *imageUpkeep) prefetch(ctx context.Context, v state.View, s *state.Service) {
+func (u *Upkeep) prefetch(ctx context.Context, v state.View, s *state.Service) {
 	nodes := outdatedNodes(v, s)
 	if len(nodes) == 0 {
 		return

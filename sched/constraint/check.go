@@ -1,4 +1,4 @@
-package sched
+package constraint
 
 import (
 	"fmt"
@@ -16,11 +16,11 @@ var knownKeys = []string{"node.id", "node.hostname", "node.ip", "node.role", "no
 // noName replaces the missing name of a label.
 const noName = "NAME"
 
-// CheckConstraints returns an error if a spec's placement constraints are invalid. It refuses what Swarm refuses, with
+// Check returns an error if a spec's placement constraints are invalid. It refuses what Swarm refuses, with
 // Swarm's messages, and also what would never match in Swarm: unknown keys (the error suggests a known one), values
 // that no node can have, and constraints that exclude each other. The errors of the last two kinds have a method
 // Unsatisfiable: such a spec is well-formed, and its tasks would wait.
-func CheckConstraints(exprs []string) error {
+func Check(exprs []string) error {
 	var all []constraint
 	for _, e := range exprs {
 		c, err := parseConstraint(e)
@@ -157,7 +157,7 @@ func (c *constraint) excludes(o constraint, key string) bool {
 	}
 	same := strings.EqualFold(c.value, o.value)
 	if key == "node.platform.arch" {
-		same = arch(c.value) == arch(o.value)
+		same = Arch(c.value) == Arch(o.value)
 	}
 	return same == (c.not != o.not)
 }
