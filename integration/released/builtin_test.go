@@ -173,7 +173,7 @@ func (n *node) testRecords(t *testing.T) {
 		if want := filepath.Join(whole.ID[:12], "etc", "resolv.conf"); !strings.HasSuffix(whole.ResolvConfPath, want) {
 			t.Errorf("%s has the ResolvConfPath %q", name, whole.ResolvConfPath)
 		}
-		if strings.Contains(t.Name(), "/6208dae/") {
+		if strings.Contains(t.Name(), "/0.2/") {
 			whole.ResolvConfPath = ""
 		}
 		containers[name] = whole

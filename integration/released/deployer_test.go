@@ -72,7 +72,7 @@ func TestReleasedDeployer(t *testing.T) {
 		t.Run("history", d.testHistory)
 		t.Run("sent files", func(t *testing.T) { d.awaitEdition(t, "second") })
 		t.Run("kept volumes", d.testKeptVolumes)
-		hasOldPaths := strings.Contains(t.Name(), "/3a576ced/") // 0.4 sent them in another form
+		hasOldPaths := strings.Contains(t.Name(), "/0.4/") // 0.4 sent them in another form
 		if !hasOldPaths {
 			t.Run("unchanged deploy", d.testUnchangedDeploy)
 		}

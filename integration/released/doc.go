@@ -4,7 +4,7 @@
 // scripts/release/record.sh writes those of the last release, with what is in testdata here:
 //
 //	released    a program that is built within a release's sources, and prints what that release reads
-//	COMMIT      what that program needs of the last release's unexported names, and servers for the swarm
+//	VERSION     what that program needs of the last release's unexported names, and servers for the swarm
 //	small       the program in the built-in engine's images
 //	shop.yaml   a stack
 //	wiki.yaml   a stack with a hook, sent files, kept volumes and DNS records

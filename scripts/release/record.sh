@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Records the last release in integration/testdata/released/COMMIT: data directories as that version leaves them, with
-# what it reads from them itself. The tests of internal/testing/releaseddatatest open them. The nodes run on 127.0.0.60 to
-# 127.0.0.69 for at least five minutes, because the first snapshot takes that long. Run no tests in the same network
+# Records the last release in integration/testdata/released/VERSION: data directories as that version leaves them, with
+# what it reads from them itself. The tests of internal/testing/releaseddatatest open them. The nodes run on 127.0.0.60
+# to 127.0.0.69 for at least five minutes, because the first snapshot takes that long. Run no tests in the same network
 # namespace meanwhile: they start the recorded nodes of earlier releases, which would write to this run's bucket.
 #
 #     scripts/release/record.sh
 #
-# The data of a release is recorded once. For the next one, rename integration/released/testdata/COMMIT, and make it
+# The data of a release is recorded once. For the next one, rename integration/released/testdata/VERSION, and make it
 # compile.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -14,11 +14,13 @@ cd "$(dirname "$0")/../.."
 die() { echo "record: $*" >&2; exit 1; }
 say() { echo "record: $*"; }
 
-commit=$(awk '/^[^#]/ { last = $1 } END { print last }' internal/testing/releasedtest/releases.txt)
-out=integration/testdata/released/$commit
+read -r commit version _ < <(tail -n 1 internal/testing/releasedtest/releases.txt)
+version=${version%.0}
+out=integration/testdata/released/$version
 postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -n 1)
 
-[ -d "integration/released/testdata/$commit" ] || die "rename the commit in integration/released/testdata to $commit"
+[ -d "integration/released/testdata/$version" ] ||
+  die "rename the version in integration/released/testdata to $version"
 hash curl docker gcc git openssl rclone || die "install the missing programs"
 [ "$(uname -m)" = x86_64 ] || die "the images' program needs x86-64"
 [ -x "$postgres/initdb" ] || die "the WAL is written by Debian's PostgreSQL"
@@ -96,7 +98,7 @@ git archive "$commit" 2>/dev/null | tar -x -C "$dir/source" 2>/dev/null ||
 meshswarm=$(scripts/release/build-last.sh "$commit")
 scripts/setup.sh
 go run ./integration/internal/images/load $probe $tools
-cp -r integration/released/testdata/{released,shop.yaml,"$commit"/*} "$dir/source"
+cp -r integration/released/testdata/{released,shop.yaml,"$version"/*} "$dir/source"
 (cd "$dir/source" && CGO_ENABLED=0 go build -o "$released" ./released)
 
 say "starting a manager and a worker"

@@ -21,18 +21,18 @@ func TestReleasesRecorded(t *testing.T) {
 		dirs[s.dir()] = true
 	}
 	for dir := range dirs {
-		for _, name := range unrecorded(os.DirFS(root), dir, releasedtest.Last().Commit) {
+		for _, name := range unrecorded(os.DirFS(root), dir, releasedtest.Last().Dir()) {
 			t.Errorf("%s is missing: CONTRIBUTING.md says how a release is recorded", name)
 		}
 	}
 }
 
 // unrecorded returns the files that a package lacks for a release.
-func unrecorded(files fs.FS, dir, commit string) (missing []string) {
+func unrecorded(files fs.FS, dir, version string) (missing []string) {
 	dir = path.Join(dir, "testdata", "released")
 	all, _ := fs.Glob(files, dir+"/*/*") // the pattern is valid
 	for _, name := range all {
-		name = path.Join(dir, commit, path.Base(name))
+		name = path.Join(dir, version, path.Base(name))
 		if !slices.Contains(all, name) && !slices.Contains(missing, name) {
 			missing = append(missing, name)
 		}

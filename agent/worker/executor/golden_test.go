@@ -32,7 +32,7 @@ func TestGolden(t *testing.T) {
 			s := spec.ContainerSpec
 			delete(s.Labels, sandboxLabel)
 			delete(s.Labels, startedLabel)
-			if len(s.Labels) == 0 { // ff8506e had no others
+			if len(s.Labels) == 0 { // 0.1 had no others
 				s.Labels = nil
 			}
 			return state.AttachedContainer{

@@ -2,13 +2,13 @@
 // messages with the last release's.
 //
 // Check fills a value by reflection, so that no field can be forgotten: the value of each field is derived from its
-// path of JSON keys. The golden files of a package are in testdata/golden/COMMIT/NAME, and contain what that released
+// path of JSON keys. The golden files of a package are in testdata/golden/VERSION/NAME, and contain what that released
 // version wrote for the filled value. They never change. The current program must read all of them, and write the same
 // keys.
 //
 // When a type gets a new field, its encoding differs from that of the newest release. UPDATE_GOLDEN=next writes the
-// changed ones to testdata/golden/next. A release renames that directory to its commit. So a release has only the files
-// that it has changed; internal/testing/releasedtest/releases.txt has the order of the releases.
+// changed ones to testdata/golden/next. A release renames that directory to its version. So a release has only the
+// files that it has changed; internal/testing/releasedtest/releases.txt has the order of the releases.
 //
 // A message is only sent, between nodes or between the command and the API. It has one file, in the last release's
 // directory: recording a release moves it there, and deletes the earlier one. Stored data keeps all its files, and so
@@ -156,11 +156,11 @@ func releases(t *testing.T, name string) []string {
 	return list
 }
 
-// sortVersions sorts names of directories by the order of the releases. The names themselves have no order.
+// sortVersions sorts names of directories by the order of the releases.
 func sortVersions(list []string) error {
 	var order []string
 	for _, r := range releasedtest.Releases() {
-		order = append(order, r.Commit)
+		order = append(order, r.Dir())
 	}
 	order = append(order, next)
 	for _, v := range list {

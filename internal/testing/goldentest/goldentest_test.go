@@ -8,11 +8,11 @@ import (
 )
 
 func TestSortVersions(t *testing.T) {
-	list := []string{"6208dae", "ff8506e", next} // as a directory lists them
-	if err := sortVersions(list); err != nil || !slices.Equal(list, []string{"ff8506e", "6208dae", next}) {
+	list := []string{next, "0.2", "0.1"}
+	if err := sortVersions(list); err != nil || !slices.Equal(list, []string{"0.1", "0.2", next}) {
 		t.Errorf("the order is %v, %v", list, err)
 	}
-	if err := sortVersions([]string{"ff8506e", "nxet"}); err == nil {
+	if err := sortVersions([]string{"0.1", "nxet"}); err == nil {
 		t.Error("a directory that is no release has a place in the order")
 	}
 }

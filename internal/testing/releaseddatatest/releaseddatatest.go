@@ -87,7 +87,7 @@ func packedDirs(t *testing.T, pattern string) (packed []string) {
 	t.Helper()
 	root := find(t)
 	for _, r := range releasedtest.Releases() {
-		paths, err := filepath.Glob(filepath.Join(root, r.Commit, pattern+packedSuffix))
+		paths, err := filepath.Glob(filepath.Join(root, r.Dir(), pattern+packedSuffix))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -103,9 +103,9 @@ func packedDirs(t *testing.T, pattern string) (packed []string) {
 func run(t *testing.T, packed []string, test func(t *testing.T, f *DataDir)) {
 	t.Helper()
 	for _, path := range packed {
-		commit := filepath.Base(filepath.Dir(path))
+		version := filepath.Base(filepath.Dir(path))
 		name := strings.TrimSuffix(filepath.Base(path), packedSuffix)
-		t.Run(commit+"/"+name, func(t *testing.T) { test(t, open(t, path)) })
+		t.Run(version+"/"+name, func(t *testing.T) { test(t, open(t, path)) })
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package releasedtest compares what the program offers with what its last release offered.
 //
-// A file testdata/released/COMMIT/LIST has a line for each thing that users and programs rely on in that version: its
+// A file testdata/released/VERSION/LIST has a line for each thing that users and programs rely on in that version: its
 // name and, after a tab, its meaning. Later versions may add entries, but not remove any. A release adds a line to
 // releases.txt, and a directory, which tests write when they run with UPDATE_RELEASED=COMMIT. The files of a released
 // version never change.
@@ -60,7 +60,7 @@ func Check(t testing.TB, list string, today map[string]string, kept func(was, no
 // Added returns the names of today that the newest release's list does not have, sorted.
 func Added(t testing.TB, list string, today map[string]string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(releasedDir, Last().Commit, list))
+	text, err := os.ReadFile(filepath.Join(releasedDir, Last().Dir(), list))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,12 +8,15 @@ import (
 
 // Release is a released version.
 type Release struct {
-	// Commit names the release's directories in testdata. Commits have no order.
+	// Commit is the abbreviated hash of the commit that was released.
 	Commit string
 	// Version is like "0.2.0", and Level is its state.Level.
 	Version string
 	Level   int
 }
+
+// Dir returns the name of the release's directories in testdata: "0.2" for 0.2.0, and "0.2.1" for 0.2.1.
+func (r Release) Dir() string { return strings.TrimSuffix(r.Version, ".0") }
 
 //go:embed releases.txt
 var releases string

@@ -6,7 +6,7 @@
 //	released shorten SOCKET                     has managers keep a short log after a snapshot, which no command does
 //	released purge DATA-DIR…                    removes what stopped nodes have in the engine, and their membership
 //
-// It needs names that the version does not export. The files in ../COMMIT add them to that version's packages.
+// It needs names that the version does not export. The files in ../VERSION add them to that version's packages.
 package main
 
 import (
