@@ -62,7 +62,7 @@
 // With Config.Clock and Config.NewID, a run is deterministic: ties are broken by ID, and there is no randomness. So
 // give each new rule a scenario in testdata, and review its golden result:
 //
-//	go test ./sched -run TestScenarios -update
+//	UPDATE=1 go test ./sched -run TestScenarios
 //
 // Overlap and CheckPreferences validate specs for the API, Explain explains decisions, and UpToDate
 // determines which tasks an update does not replace. Package sched/assign computes what each node is told, and

@@ -2,7 +2,6 @@ package sched
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,11 +15,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
-
-var update = flag.Bool("update", false, "write the results of scenarios as their golden tables")
 
 // TestScenarios runs testdata/*.txt: paragraphs of commands, each followed by "----" and what they print.
 func TestScenarios(t *testing.T) {
@@ -35,14 +33,14 @@ func TestScenarios(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := runScenario(t, string(data))
-			if *update {
+			if updatetest.Requested(t).Results {
 				if err := os.WriteFile(f, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
 				}
 				return
 			}
 			if d := cmp.Diff(string(data), got); d != "" {
-				t.Errorf("scenario went another way (-want +got), -update to accept:\n%s", d)
+				t.Errorf("scenario went another way (-want +got); %s:\n%s", updatetest.Hint, d)
 			}
 		})
 	}

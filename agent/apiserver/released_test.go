@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 // removedRoutes are the released routes that are gone on purpose. Only commands before 0.6 called them.
@@ -21,7 +21,7 @@ var removedRoutes = map[string]struct{ replacement, auditAction string }{
 }
 
 // isRecording reports whether the tests write the lists of a new release, which must not have removedRoutes.
-func isRecording() bool { return os.Getenv("UPDATE_RELEASED") != "" }
+func isRecording(t *testing.T) bool { return updatetest.Requested(t).Release != "" }
 
 // TestReleasedRoutes: the socket has all routes of a released version, and supports its versions of Docker's API.
 func TestReleasedRoutes(t *testing.T) {
@@ -43,7 +43,7 @@ func TestReleasedRoutes(t *testing.T) {
 		if _, exists := routes[r.replacement]; !exists {
 			t.Errorf("%s replaces %s, but does not exist", r.replacement, removed)
 		}
-		if !isRecording() {
+		if !isRecording(t) {
 			routes[removed] = ""
 		}
 	}
@@ -79,7 +79,7 @@ func TestReleasedAuditActions(t *testing.T) {
 		}
 	}
 	for removed, r := range removedRoutes {
-		if !isRecording() {
+		if !isRecording(t) {
 			today[removed] = r.auditAction
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 // TestCorpus loads each file of testdata/corpus, and compares the result with the golden file beside it: the stack in
@@ -23,7 +25,7 @@ func TestCorpus(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".yaml"), func(t *testing.T) {
 			got := loaded(t, file)
 			golden := strings.TrimSuffix(file, ".yaml") + ".golden"
-			if os.Getenv("UPDATE") != "" {
+			if updatetest.Requested(t).Results {
 				if err := os.WriteFile(golden, got, 0o644); err != nil {
 					t.Fatal(err)
 				}
@@ -33,7 +35,7 @@ func TestCorpus(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !bytes.Equal(got, want) {
-				t.Errorf("the file means something else (UPDATE=1 accepts it).\ngot:\n%s\nwant:\n%s", got, want)
+				t.Errorf("the file means something else; %s.\ngot:\n%s\nwant:\n%s", updatetest.Hint, got, want)
 			}
 		})
 	}

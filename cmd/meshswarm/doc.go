@@ -32,7 +32,7 @@
 //
 // The scripts' expected output and docs/reference/commands.md are generated. Rewrite them, and read the diff:
 //
-//	UPDATE_SCRIPTS=1 go test ./cmd/meshswarm -run 'Reference|Scripts'
+//	UPDATE=1 go test ./cmd/meshswarm -run 'Reference|Scripts'
 //
 // # macOS and Windows
 //

@@ -10,14 +10,15 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/manpage"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
-// TestReference: docs/reference/commands.md has the content of the commands' help. UPDATE_SCRIPTS=1 rewrites it.
+// TestReference: docs/reference/commands.md has the content of the commands' help. UPDATE=1 rewrites it.
 func TestReference(t *testing.T) {
 	const path = "../../docs/reference/commands.md"
 	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
 	want := manpage.Markdown(manpage.Entries(p.App()))
-	if os.Getenv("UPDATE_SCRIPTS") != "" {
+	if updatetest.Requested(t).Results {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -27,7 +28,7 @@ func TestReference(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(want, string(got)); diff != "" {
-		t.Errorf("%s is out of date: run UPDATE_SCRIPTS=1 go test ./cmd/meshswarm -run Reference\n%s", path, diff)
+		t.Errorf("%s is out of date; %s:\n%s", path, updatetest.Hint, diff)
 	}
 }
 

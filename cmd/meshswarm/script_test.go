@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/completion"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 func TestMain(m *testing.M) {
@@ -30,7 +31,15 @@ func TestMain(m *testing.M) {
 // answers from the script's api directory), and their output.
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	testscript.Run(t, scriptParams(t, scriptDir))
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("where cmp has found a difference: %s", updatetest.Hint)
+		}
+	})
+
+	params := scriptParams(t, scriptDir)
+	params.UpdateScripts = updatetest.Requested(t).Results
+	testscript.Run(t, params)
 }
 
 const scriptDir = "testdata/script"
@@ -41,9 +50,7 @@ func scriptParams(t *testing.T, dir string) testscript.Params {
 	return testscript.Params{
 		Dir:                 dir,
 		RequireExplicitExec: true,
-		// UPDATE_SCRIPTS=1 go test rewrites the files that cmp compares with.
-		UpdateScripts:      os.Getenv("UPDATE_SCRIPTS") != "",
-		RequireUniqueNames: true,
+		RequireUniqueNames:  true,
 		// scripts/test/laptop.sh runs the scripts with the binary that has no node.
 		Condition: func(name string) (bool, error) {
 			switch name {

@@ -15,7 +15,7 @@
 //
 //	make build && go run ./integration/internal/images/load -make meshswarm-example/{shell,apt,languages}:1
 //	go test ./integration/builds -run Dockerfiles/heredoc -args -builders native
-//	go test ./integration/builds -run Dockerfiles -args -builders docker -update   # write the listings
+//	UPDATE=1 go test ./integration/builds -run Dockerfiles -args -builders docker   # write the listings
 //
 // The listings agree with BuildKit 0.25.2, and those without `newer` also with Docker 20.10. They are Docker's recorded
 // answers, so only `make test-long` has Docker build those cases again.

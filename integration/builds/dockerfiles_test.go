@@ -1,7 +1,6 @@
 package builds
 
 import (
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -15,9 +14,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
-
-var update = flag.Bool("update", false, "write what Docker builds into the cases that have a listing")
 
 const testdata = "integration/builds/testdata"
 
@@ -145,7 +143,8 @@ func (d dockerfile) compare(t *testing.T, builders []*builder, bases map[string]
 		if b.old && d.setting("newer") != "" {
 			continue
 		}
-		if b.kind == docker && golden != nil && !*update && !skiptest.Thorough() {
+		update := updatetest.Requested(t).Results
+		if b.kind == docker && golden != nil && !update && !skiptest.Thorough() {
 			continue // the listing is its recorded answer
 		}
 		t.Run(b.kind, func(t *testing.T) {
@@ -153,12 +152,15 @@ func (d dockerfile) compare(t *testing.T, builders []*builder, bases map[string]
 			if b.kind == docker && golden == nil {
 				want = got
 				t.Log(got)
-			} else if b.kind == docker && *update {
+			} else if b.kind == docker && update {
 				want, golden.Data = got, []byte(got)
 				check(t, os.WriteFile(d.path, txtar.Format(d.archive), 0o644))
 			}
 			if diff := cmp.Diff(strings.Split(want, "\n"), strings.Split(got, "\n")); diff != "" {
 				t.Errorf("the image differs from Docker's (-want +got):\n%s", diff)
+				if b.kind == docker {
+					t.Log(updatetest.Hint)
+				}
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 // TestList: each listed difference has a reason, and none is forbidden.
@@ -109,7 +110,7 @@ const manualPage = "docs/reference/sockets.md"
 func TestManual(t *testing.T) {
 	sections := map[string]string{"Differences": differencesTable(), "Cases without a difference": equalTable()}
 	for heading, want := range sections {
-		if os.Getenv("UPDATE") != "" {
+		if updatetest.Requested(t).Results {
 			if err := lab.PutSection(manualPage, heading, "\n"+want); err != nil {
 				t.Fatal(err)
 			}
@@ -121,7 +122,7 @@ func TestManual(t *testing.T) {
 		_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 		section, _, _ = strings.Cut(section, "\n## ")
 		if diff := cmp.Diff(strings.TrimSpace(want), strings.TrimSpace(section)); diff != "" {
-			t.Errorf("%s in %s (-want +got); UPDATE=1 rewrites it:\n%s", heading, manualPage, diff)
+			t.Errorf("%s in %s (-want +got); %s:\n%s", heading, manualPage, updatetest.Hint, diff)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 // withCompose returns a trial with a docker-compose program.
@@ -30,7 +31,7 @@ func withCompose(t *testing.T, program string) *trial {
 		addr:     addr,
 		dir:      c.dir,
 		owner:    1000, // the first account of a machine, which images expect
-		record:   os.Getenv("UPDATE") != "",
+		record:   updatetest.Requested(t).Results,
 	}
 }
 

@@ -167,7 +167,8 @@ func (r *trial) check(t *testing.T, p *project, phase string) {
 			changed = time.Now()
 			return err
 		case got != string(checks.Data) && !r.record:
-			return fmt.Errorf("other results:\n%s", diff.Diff("recorded", checks.Data, "now", []byte(got)))
+			return fmt.Errorf("other results (UPDATE=1 records those of Compose; see doc.go):\n%s",
+				diff.Diff("recorded", checks.Data, "now", []byte(got)))
 		case got != string(checks.Data):
 			checks.Data, changed = []byte(got), time.Now()
 		}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 // sample is a module whose tests end in every way.
@@ -58,7 +60,7 @@ var sampleRuns = map[string]string{
 func recorded(t *testing.T, name string) string {
 	t.Helper()
 	path := filepath.Join("testdata", name+".txt")
-	if os.Getenv("UPDATE") != "" {
+	if updatetest.Requested(t).Results {
 		if err := os.WriteFile(path, runSample(t, sampleRuns[name]), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,10 +20,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 	"github.com/meshswarm/meshswarm/state"
 )
-
-var updateScenarios = flag.Bool("update", false, "write the results into the scenarios of deploys")
 
 // TestDeployScenarios runs the files in testdata/deploys, in simulated time. "== NAME" begins a scenario with an empty
 // swarm, and lines that begin with ">" are the results of the command before them. The commands are:
@@ -45,6 +43,7 @@ var updateScenarios = flag.Bool("update", false, "write the results into the sce
 //	numbers                             print the deploy of each running task
 //	files                               print which tasks have started with which version of the project's files
 func TestDeployScenarios(t *testing.T) {
+	update := updatetest.Requested(t).Results
 	files, err := filepath.Glob("testdata/deploys/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatal("no scenarios: ", err)
@@ -61,13 +60,13 @@ func TestDeployScenarios(t *testing.T) {
 				bubbletest.Test(t, func(t *testing.T) {
 					got := runScenario(newWorld(t), want)
 					all.WriteString("== " + got)
-					if diff := gocmp.Diff(want, got); diff != "" && !*updateScenarios {
-						t.Errorf("%s (-want +got):\n%s", file, diff)
+					if diff := gocmp.Diff(want, got); diff != "" && !update {
+						t.Errorf("%s (-want +got); %s:\n%s", file, updatetest.Hint, diff)
 					}
 				})
 			})
 		}
-		if *updateScenarios && !t.Failed() {
+		if update && !t.Failed() {
 			if err := os.WriteFile(file, []byte(all.String()), 0o644); err != nil {
 				t.Fatal(err)
 			}

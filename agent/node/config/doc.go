@@ -9,6 +9,6 @@
 // A new flag is a field of Flags if a restart should remember it, and otherwise of Config. Declare the flag itself in
 // cmd/internal/local/up.go. Then let the tests update the reference and the golden node.json:
 //
-//	UPDATE_SCRIPTS=1 go test ./cmd/meshswarm -run Reference
-//	UPDATE_GOLDEN=next go test ./agent -run Golden
+//	UPDATE=1 go test ./cmd/meshswarm -run Reference
+//	UPDATE=1 go test ./agent -run Golden
 package config

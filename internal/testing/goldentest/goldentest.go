@@ -6,7 +6,7 @@
 // version wrote for the filled value. They never change. The current program must read all of them, and write the same
 // keys.
 //
-// When a type gets a new field, its encoding differs from that of the newest release. UPDATE_GOLDEN=next writes the
+// When a type gets a new field, its encoding differs from that of the newest release. UPDATE=1 writes the
 // changed ones to testdata/golden/next. A release renames that directory to its version. So a release has only the
 // files that it has changed; internal/testing/releasedtest/releases.txt has the order of the releases.
 //
@@ -28,6 +28,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 const (
@@ -64,15 +65,15 @@ func CheckValue[T any](t *testing.T, name string, c Codec[T], want T) {
 	if err != nil {
 		t.Fatalf("%s: encode: %v", name, err)
 	}
-	if to := os.Getenv("UPDATE_GOLDEN"); to != "" {
-		c.write(t, to, name, today)
+	if updatetest.Requested(t).Results {
+		c.writeNext(t, name, today)
 	}
 	if c.Text == nil {
 		CheckKeys(t, want)
 	}
 	versions := releases(t, name)
 	if len(versions) == 0 {
-		t.Fatalf("%s: no released version has written it: UPDATE_GOLDEN=%s adds it", name, next)
+		t.Fatalf("%s: it has no golden file; %s", name, updatetest.Hint)
 	}
 	for _, v := range versions {
 		golden := read(t, v, name)
@@ -99,9 +100,8 @@ func CheckValue[T any](t *testing.T, name string, c Codec[T], want T) {
 	}
 	newest := versions[len(versions)-1]
 	if !reflect.DeepEqual(c.tree(t, read(t, newest, name)), c.tree(t, today)) {
-		t.Errorf("%s: its encoding differs from that of %s. How does a node of that version handle it "+
-			"(see state/level.go)? "+
-			"Then: UPDATE_GOLDEN=%s go test, and read the diff", name, newest, next)
+		t.Errorf("%s: its encoding differs from that of %s. Check how a node of the last release handles it "+
+			"(see state/level.go); %s", name, newest, updatetest.Hint)
 	}
 }
 
@@ -117,23 +117,19 @@ func CheckKeys(t *testing.T, values ...any) {
 	}
 }
 
-// write adds a golden file, unless the newest release has the same encoding. Those of released versions are never
-// replaced.
-func (c Codec[T]) write(t *testing.T, version, name string, data []byte) {
+// writeNext replaces the golden file of the next release. There is none if the newest release has the same encoding.
+func (c Codec[T]) writeNext(t *testing.T, name string, data []byte) {
 	t.Helper()
-	path := filepath.Join(root, version, name)
-	if _, err := os.Stat(path); err == nil && version != next {
-		t.Fatalf("%s: a released version's golden file does not change", path)
+	path := filepath.Join(root, next, name)
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		t.Fatal(err)
 	}
-	if version == next {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			t.Fatal(err)
-		}
-		all := releases(t, name)
-		if len(all) > 0 && reflect.DeepEqual(c.tree(t, read(t, all[len(all)-1], name)), c.tree(t, data)) {
-			return
-		}
+
+	all := releases(t, name)
+	if len(all) > 0 && reflect.DeepEqual(c.tree(t, read(t, all[len(all)-1], name)), c.tree(t, data)) {
+		return
 	}
+
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, data, 0o644)); err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 //
 // A file testdata/released/VERSION/LIST has a line for each thing that users and programs rely on in that version: its
 // name and, after a tab, its meaning. Later versions may add entries, but not remove any. A release adds a line to
-// releases.txt, and a directory, which tests write when they run with UPDATE_RELEASED=COMMIT. The files of a released
+// releases.txt, and a directory, which tests write when they run with UPDATE=VERSION. The files of a released
 // version never change.
 //
 // Recording a release deletes the lists of the one before, except for those that describe stored data: fields and
@@ -18,6 +18,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
 const releasedDir = "testdata/released"
@@ -27,14 +29,14 @@ const releasedDir = "testdata/released"
 // never does.
 func Check(t testing.TB, list string, today map[string]string, kept func(was, now string) bool) {
 	t.Helper()
-	if version := os.Getenv("UPDATE_RELEASED"); version != "" {
+	if version := updatetest.Requested(t).Release; version != "" {
 		if err := record(version, list, today); err != nil {
 			t.Errorf("record the %s of version %s: %v", list, version, err)
 		}
 	}
 	files, err := filepath.Glob(filepath.Join(releasedDir, "*", list))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no released version has a list of its %s (%v): UPDATE_RELEASED=COMMIT writes one", list, err)
+		t.Fatalf("no released version has a list of its %s (%v): UPDATE=VERSION writes one", list, err)
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -87,9 +89,17 @@ var made = struct {
 }{dirs: map[string]bool{}}
 
 func record(version, list string, today map[string]string) error {
+	last := Last()
+	if version != last.Version && version != last.Dir() {
+		return fmt.Errorf("only the last release in releases.txt can be recorded, which is %s", last.Version)
+	}
+	dir, err := filepath.Abs(filepath.Join(releasedDir, last.Dir()))
+	if err != nil {
+		return err
+	}
+
 	made.Lock()
 	defer made.Unlock()
-	dir := filepath.Join(releasedDir, version)
 	if !made.dirs[dir] {
 		if err := os.MkdirAll(releasedDir, 0o755); err != nil {
 			return err

@@ -3,8 +3,10 @@ package releasedtest
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 // recorder is a testing.TB that only records errors.
@@ -19,30 +21,45 @@ func (s *recorder) Errorf(format string, args ...any) {
 	s.errors = append(s.errors, fmt.Sprintf(format, args...))
 }
 
+func TestRecordedReleaseStays(t *testing.T) {
+	for _, c := range []struct{ update, want string }{
+		{Last().Dir(), "never change"},
+		{"0.1", "only the last release"},
+		{"99.0", "only the last release"},
+	} {
+		t.Chdir(t.TempDir())
+		t.Setenv("UPDATE", c.update)
+		path := filepath.Join(releasedDir, Last().Dir(), "flags")
+		if err := os.CopyFS(".", fstest.MapFS{path: {Data: []byte("--all\n")}}); err != nil {
+			t.Fatal(err)
+		}
+
+		r := &recorder{TB: t}
+		Check(r, "flags", map[string]string{"--all": "", "--new": ""}, nil)
+		if len(r.errors) != 1 || !strings.Contains(r.errors[0], c.want) {
+			t.Errorf("UPDATE=%s: got the errors %q, want one with %q", c.update, r.errors, c.want)
+		}
+		if got, err := os.ReadFile(path); string(got) != "--all\n" {
+			t.Errorf("UPDATE=%s: the list is now %q (%v), want it unchanged", c.update, got, err)
+		}
+	}
+}
+
 func TestCheck(t *testing.T) {
 	t.Chdir(t.TempDir())
 	first := map[string]string{"--all": "no value", "--name": "string", "--size": "uint"}
-	t.Setenv("UPDATE_RELEASED", "v1")
+	version := Last().Dir()
+	t.Setenv("UPDATE", Last().Version)
 	Check(t, "flags", first, nil)
 	Check(t, "routes", map[string]string{"GET /": ""}, nil)
-	text, err := os.ReadFile("testdata/released/v1/flags")
-	if string(text) != "--all\tno value\n--name\tstring\n--size\tuint\n" {
-		t.Errorf("recorded %q, %v", text, err)
-	}
-	if text, err := os.ReadFile("testdata/released/v1/routes"); string(text) != "GET /\n" {
-		t.Errorf("recorded %q, %v", text, err)
-	}
-	if err := os.Mkdir("testdata/released/v2", 0o755); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("UPDATE_RELEASED", "v2")
-	refused := &recorder{TB: t}
-	Check(refused, "flags", first, nil)
-	if _, err := os.Stat("testdata/released/v2/flags"); err == nil || len(refused.errors) != 1 {
-		t.Errorf("a version that is there was written: %v, %q", err, refused.errors)
+	lists := map[string]string{"flags": "--all\tno value\n--name\tstring\n--size\tuint\n", "routes": "GET /\n"}
+	for list, want := range lists {
+		if got, err := os.ReadFile(filepath.Join(releasedDir, version, list)); string(got) != want {
+			t.Errorf("recorded the %s as %q (%v), want %q", list, got, err, want)
+		}
 	}
 
-	t.Setenv("UPDATE_RELEASED", "")
+	t.Setenv("UPDATE", "1") // it must not excuse a loss
 	longer := func(was, now string) bool { return strings.HasPrefix(now, was) }
 	for _, c := range []struct {
 		name  string
@@ -54,11 +71,11 @@ func TestCheck(t *testing.T) {
 		{"more", map[string]string{"--all": "no value", "--name": "string", "--new": "", "--size": "uint"}, nil, nil},
 		{
 			"gone", map[string]string{"--all": "no value", "--name": "string"}, nil,
-			[]string{"--size was released in v1 as [uint] and is gone"},
+			[]string{"--size was released in " + version + " as [uint] and is gone"},
 		},
 		{
 			"changed", map[string]string{"--all": "no value", "--name": "uint", "--size": "uint"}, longer,
-			[]string{"--name was released in v1 as [string] and is there as [uint] now"},
+			[]string{"--name was released in " + version + " as [string] and is there as [uint] now"},
 		},
 		{"kept", map[string]string{"--all": "no value", "--name": "strings", "--size": "uint"}, longer, nil},
 	} {
