@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 const (
@@ -80,8 +82,9 @@ func (k *kernelProbes) awaitPeer(ctx context.Context) {
 		return
 	}
 	k.ignoreTask(true)
-	for wait := minPeerWait; wanted() && ctx.Err() == nil; wait = min(2*wait, maxPeerWait) {
-		if k.run.probePeer(ctx, k.peer, wait, wanted) {
+	backoff := ctxtime.Backoff{First: minPeerWait, Max: maxPeerWait}
+	for n := 0; wanted() && ctx.Err() == nil; n++ {
+		if k.run.probePeer(ctx, k.peer, backoff.Pause(n), wanted) {
 			break
 		}
 	}

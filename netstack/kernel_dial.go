@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/netstack/tasksocket"
 )
 
@@ -55,8 +56,9 @@ func (k *kernelConns) dial(ctx context.Context, client, task netip.AddrPort) (*k
 		return nil, errNoKernelPath
 	}
 	deadline := time.Now().Add(k.proxy.limits.task)
-	for wait := firstHandshakeWait; time.Now().Before(deadline); wait *= 2 {
-		socket, err := l.connectSocket(ctx, src, task, min(wait, time.Until(deadline)))
+	backoff := ctxtime.Backoff{First: firstHandshakeWait, Max: k.proxy.limits.task}
+	for n := 0; time.Now().Before(deadline); n++ {
+		socket, err := l.connectSocket(ctx, src, task, min(backoff.Pause(n), time.Until(deadline)))
 		switch {
 		case err == nil:
 			return k.add(l, socket, task)

@@ -25,6 +25,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	signer "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // bucket is the backend for S3. It uses five kinds of request, and path-style addresses.
@@ -129,7 +131,7 @@ func (b *bucket) do(ctx context.Context, method string, u *url.URL, header http.
 			return nil, err
 		}
 		select {
-		case <-time.After(min(retryDelay<<min(attempt, 16), maxRetryDelay)):
+		case <-time.After(ctxtime.Backoff{First: retryDelay, Max: maxRetryDelay}.Pause(attempt)):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -154,7 +155,7 @@ func (r *runner) restartDelay(t state.AssignedTask) time.Duration {
 		if p := t.Spec.RestartPolicy; p != nil && p.Delay != nil {
 			delay = *p.Delay
 		}
-		s.backoff = max(delay, minBackoff, min(2*s.backoff, maxBackoff))
+		s.backoff = max(delay, ctxtime.Backoff{First: minBackoff, Max: maxBackoff}.Next(s.backoff))
 		s.due = time.Now().Add(s.backoff)
 	}
 	return time.Until(s.due)

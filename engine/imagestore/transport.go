@@ -5,16 +5,15 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/retryafter"
 )
 
 const (
@@ -72,9 +71,10 @@ func newBackoff(patience time.Duration, least int) *backoff {
 
 // next returns the pause before another try, and whether there is one. asked is the pause that the server wants.
 func (b *backoff) next(asked time.Duration) (time.Duration, bool) {
-	pause, left := retryDelay<<min(b.tries, 4), max(0, time.Until(b.until))
+	growing := ctxtime.Backoff{First: 3 * retryDelay / 2, Max: 24 * retryDelay, Jitter: 2.0 / 3}
+	left := max(0, time.Until(b.until))
+	pause := min(growing.Pause(b.tries), max(left, retryDelay))
 	b.tries++
-	pause = min(pause/2+rand.N(pause), max(left, retryDelay))
 	return max(asked, pause), asked <= left && (left > 0 || b.tries <= b.least)
 }
 
@@ -112,7 +112,7 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		wait, again := pauses.next(retryAfter(resp))
+		wait, again := pauses.next(retryafter.Pause(resp.Header, time.Now()))
 		if !busy(resp.StatusCode) || once || !again {
 			if busy(resp.StatusCode) {
 				resp.Body = withoutPage(resp.Body)
@@ -152,14 +152,4 @@ func limit(body io.ReadCloser, n int64) io.ReadCloser {
 func busy(status int) bool {
 	return status >= http.StatusInternalServerError || status == http.StatusTooManyRequests ||
 		status == http.StatusRequestTimeout
-}
-
-// retryAfter returns how long a server asks the client to wait (RFC 9110, Retry-After).
-func retryAfter(resp *http.Response) time.Duration {
-	text := resp.Header.Get("Retry-After")
-	if at, err := http.ParseTime(text); err == nil {
-		return time.Until(at)
-	}
-	seconds, _ := strconv.ParseUint(text, 10, 31)
-	return time.Duration(seconds) * time.Second
 }

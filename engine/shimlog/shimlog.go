@@ -87,13 +87,15 @@ func Read(ctx context.Context, dir string, q Query, ended func() bool, f func(sh
 			left = q.tail
 		}
 	}
-	for pause := time.Millisecond; ; pause = min(2*pause, poll) {
+
+	backoff := ctxtime.Backoff{First: time.Millisecond, Max: poll}
+	for idle := 0; ; idle++ {
 		over := !q.follow || ended() || q.endsBefore(time.Now())
 		if err := r.openNewer(); err != nil {
 			return err
 		}
 		more, err := r.read(func(l shim.Entry) bool {
-			pause = time.Millisecond
+			idle = 0
 			if !q.wants(l) {
 				return ctx.Err() == nil
 			}
@@ -103,7 +105,7 @@ func Read(ctx context.Context, dir string, q Query, ended func() bool, f func(sh
 		if err != nil || !more || over {
 			return err
 		}
-		if ctxtime.Sleep(ctx, pause) != nil {
+		if ctxtime.Sleep(ctx, backoff.Pause(idle)) != nil {
 			return nil
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 // Patience is how long a peer may take nothing of the data that precedes a reset.
@@ -64,7 +66,8 @@ func Reset(c net.Conn) {
 func Await(look func() (position int64, done bool)) {
 	var last int64
 	progress := time.Now()
-	for pause := time.Millisecond; time.Since(progress) < Patience; pause = min(2*pause, maxFlushPause) {
+	backoff := ctxtime.Backoff{First: time.Millisecond, Max: maxFlushPause}
+	for n := 0; time.Since(progress) < Patience; n++ {
 		position, done := look()
 		if done {
 			return
@@ -72,7 +75,7 @@ func Await(look func() (position int64, done bool)) {
 		if position != last {
 			last, progress = position, time.Now()
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff.Pause(n))
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +22,7 @@ import (
 )
 
 // sessionBackoff is the pause between two attempts to open a session.
-var sessionBackoff = ctxtime.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
+var sessionBackoff = ctxtime.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.5}
 
 const (
 	// openTimeout is for the connection to a manager and its first answer. It doubles, up to maxOpenTimeout, after a
@@ -180,7 +179,8 @@ func (c *Client) keepSession(ctx context.Context) error {
 		if welcomed {
 			failed, timeout = 0, openTimeout
 		} else if failed > len(c.cfg.Managers()) {
-			failed, timeout = 0, min(2*timeout, maxOpenTimeout)
+			failed = 0
+			timeout = ctxtime.Backoff{First: openTimeout, Max: maxOpenTimeout}.Next(timeout)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -209,7 +209,7 @@ func (c *Client) keepSession(ctx context.Context) error {
 			return nil
 		case <-c.managersMoved:
 			attempt, pauses = -1, 0
-		case <-time.After(jitter(sessionBackoff.Pause(pauses))):
+		case <-time.After(sessionBackoff.Pause(pauses)):
 			pauses++
 		}
 	}
@@ -312,6 +312,3 @@ func (l *latestAssignments) take() (state.Assignments, uint64, bool) {
 	l.assignments, l.isSet = state.Assignments{}, false
 	return a, index, ok
 }
-
-// jitter returns a random time between half of d and d.
-func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }

@@ -11,13 +11,15 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
+// renewBackoff is the pause after a renewal has failed.
+var renewBackoff = ctxtime.Backoff{First: 5 * time.Second, Max: 10 * time.Minute}
+
 const (
-	minRenewBackoff = 5 * time.Second
-	maxRenewBackoff = 10 * time.Minute
 	// maxWait is the longest timer: timers notice neither a suspended machine nor a clock that is set.
 	maxWait = time.Minute
 	// maxExpiredBackoff is for a node whose certificate has expired: it can do nothing else.
@@ -73,7 +75,7 @@ func (r *Renewer) Renew() {
 // after the expiry for as long as the certificate was valid. A manager that gets no answer signs for itself. The same
 // holds for a certificate that has not begun.
 func (r *Renewer) Run(ctx context.Context) error {
-	wait, backoff := r.due(), minRenewBackoff
+	wait, backoff := r.due(), renewBackoff.First
 	for {
 		fired, stop := r.cfg.Clock.Timer(r.cfg.Clock.Now().Add(min(wait, maxWait)))
 		select {
@@ -94,7 +96,7 @@ func (r *Renewer) Run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return nil
 		case err == nil:
-			wait, backoff = r.due(), minRenewBackoff
+			wait, backoff = r.due(), renewBackoff.First
 			r.log.Info("certificate renewed",
 				"node", r.cfg.Identity().NodeID(), "role", string(r.cfg.Identity().Role()))
 		case errors.Is(err, rpc.ErrRemoved):
@@ -105,7 +107,7 @@ func (r *Renewer) Run(ctx context.Context) error {
 				backoff = min(backoff, maxExpiredBackoff)
 			}
 			r.log.Warn("renew certificate", "err", err, "dur", backoff)
-			wait, backoff = backoff, min(2*backoff, maxRenewBackoff)
+			wait, backoff = backoff, renewBackoff.Next(backoff)
 		}
 	}
 }

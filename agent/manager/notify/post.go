@@ -12,11 +12,11 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/retryafter"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -83,7 +83,7 @@ func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause tim
 	case 3:
 		return 0, fmt.Errorf("it answers %s, and redirects are not followed", status)
 	}
-	pause = retryAfter(response.Header.Get("Retry-After"), time.Now())
+	pause = min(retryafter.Pause(response.Header, time.Now()), maxRetryAfter)
 	why := refusal(w.Type, response.Body)
 	// Discord blocks clients that go on calling a deleted webhook. A ping's receiver may be a proxy that is restarting.
 	if gone := response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusGone; gone &&
@@ -168,16 +168,4 @@ func withoutAddress(err error) string {
 		return "the proxy of HTTPS_PROXY: " + why
 	}
 	return why
-}
-
-// retryAfter reads the header of that name: seconds or a date (RFC 9110, section 10.2.3).
-func retryAfter(value string, now time.Time) time.Duration {
-	seconds, _ := strconv.ParseFloat(value, 64) // Discord's may have a fraction
-	if at, err := http.ParseTime(value); err == nil {
-		seconds = at.Sub(now).Seconds()
-	}
-	if seconds > 0 {
-		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
-	}
-	return 0
 }

@@ -139,7 +139,8 @@ func (f *Facts) forgetPaths(wanted map[string]pathWatch) {
 
 // watchPath measures a path until ctx ends.
 func (f *Facts) watchPath(ctx context.Context, path string, w pathWatch) {
-	for wait := firstMeasure; ; wait = min(2*wait, lastMeasure) {
+	backoff := ctxtime.Backoff{First: firstMeasure, Max: lastMeasure}
+	for wait := backoff.First; ; wait = backoff.Next(wait) {
 		var limit int64
 		if w.needsSize {
 			limit = max(freeSpace("", f.Settings.DataDir).Snapshots, 1)

@@ -8,12 +8,12 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/meshswarm/meshswarm/internal/retryafter"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -82,21 +82,13 @@ func (t *transport) send(r *http.Request) error {
 	}
 	t.status, t.header = resp.StatusCode, resp.Header
 	if t.status == http.StatusTooManyRequests || t.status >= 500 {
-		t.retryAfter = parseRetryAfter(t.header.Get("Retry-After"), time.Now())
+		now := time.Now()
+		t.retryAfter = time.Time{}
+		if pause := retryafter.Pause(t.header, now); pause > 0 {
+			t.retryAfter = now.Add(min(pause, maxRetryAfter))
+		}
 	}
 	return nil
-}
-
-// parseRetryAfter reads the header of RFC 9110, 10.2.3. The result is in the past if there is none.
-func parseRetryAfter(value string, now time.Time) time.Time {
-	at, _ := http.ParseTime(value)
-	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
-		at = now.Add(time.Duration(seconds) * time.Second)
-	}
-	if limit := now.Add(maxRetryAfter); at.After(limit) {
-		return limit
-	}
-	return at
 }
 
 // register sets a.account, and creates the ACME account or changes its contact if necessary. The key is stored before

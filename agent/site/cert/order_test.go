@@ -365,15 +365,3 @@ func TestDefaultCAIsNotAsked(t *testing.T) {
 		}
 	}
 }
-
-func TestParseRetryAfter(t *testing.T) {
-	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	for value, want := range map[string]time.Time{
-		"": {}, "-1": {}, "soon": {}, "60": now.Add(time.Minute), "4000000000": now.Add(maxRetryAfter),
-		"Tue, 01 Jan 2030 01:00:00 GMT": now.Add(time.Hour),
-	} {
-		if got := parseRetryAfter(value, now); !got.Equal(want) {
-			t.Errorf("%q: got %v, want %v", value, got, want)
-		}
-	}
-}

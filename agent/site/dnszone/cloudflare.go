@@ -13,11 +13,11 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/retryafter"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -120,8 +120,8 @@ func (c *cloudflare) call(ctx context.Context, method, path string, body []byte,
 	}
 	switch status := resp.StatusCode; {
 	case status == http.StatusTooManyRequests:
-		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16)
-		c.blocked.Store(new(time.Now().Add(min(cmp.Or(time.Duration(seconds)*time.Second, blockedFor), blockedFor))))
+		pause := cmp.Or(retryafter.Pause(resp.Header, time.Now()), blockedFor)
+		c.blocked.Store(new(time.Now().Add(min(pause, blockedFor))))
 		return 0, limited
 	case status == http.StatusBadRequest && body != nil:
 		return 0, fmt.Errorf("the API of Cloudflare %w: %s", errRejected, words)

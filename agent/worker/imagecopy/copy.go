@@ -33,8 +33,8 @@ const (
 	maxAnswer = 64 << 10
 )
 
-// sourcesPause is how soon a node tries its sources again. The pause is random, up to twice as long.
-var sourcesPause = ctxtime.Backoff{First: 50 * time.Millisecond, Max: time.Second}
+// sourcesPause is how soon a node tries its sources again.
+var sourcesPause = ctxtime.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.5}
 
 // ErrNowhere: none of the nodes that were asked has the image.
 var ErrNowhere = errors.New("no other node has it")
@@ -136,8 +136,7 @@ func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (ow
 		case !slices.ContainsFunc(sources, func(h holder) bool { return tries[h.addr] < maxTries }):
 			return x.lastResort(ctx, id, cmp.Or(last, ErrNowhere), report)
 		}
-		pause := sourcesPause.Pause(round)
-		if err := ctxtime.Sleep(ctx, pause+rand.N(pause)); err != nil {
+		if err := ctxtime.Sleep(ctx, sourcesPause.Pause(round)); err != nil {
 			return "", err
 		}
 	}

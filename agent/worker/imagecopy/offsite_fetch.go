@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"net/http"
 	"strconv"
 
@@ -156,8 +155,7 @@ func (x *Exchange) copyThrough(ctx context.Context, p Peer, id string, report fu
 		if !busy && !partial {
 			return own, err
 		}
-		pause := sourcesPause.Pause(round)
-		if err := ctxtime.Sleep(ctx, pause+rand.N(pause)); err != nil {
+		if err := ctxtime.Sleep(ctx, sourcesPause.Pause(round)); err != nil {
 			return "", err
 		}
 	}

@@ -19,6 +19,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // ExecOptions say how Exec runs a command.
@@ -184,11 +186,12 @@ func rawTerminal(ctx context.Context, p *command.Program, resize ResizeFunc) (re
 	ended := make(chan struct{})
 	go func() {
 		// If the command does not run yet, it has no terminal to resize: try again.
-		for wait := 10 * time.Millisecond; tell() != nil && wait < time.Second; wait *= 2 {
+		backoff := ctxtime.Backoff{First: 10 * time.Millisecond, Max: time.Second}
+		for n := 0; tell() != nil && backoff.Pause(n) < backoff.Max; n++ {
 			select {
 			case <-ended:
 				return
-			case <-time.After(wait):
+			case <-time.After(backoff.Pause(n)):
 			}
 		}
 		for {

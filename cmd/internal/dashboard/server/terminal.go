@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/shlex"
 	"golang.org/x/net/websocket"
+
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 const (
@@ -148,8 +150,9 @@ func keepSize(ctx context.Context, sizes <-chan terminalInput, out *screen,
 			m.Columns = min(max(m.Columns, 2), maxColumns)
 			out.resize(m.Rows, m.Columns)
 			// A command that does not run yet has no terminal to resize.
-			for wait := 10 * time.Millisecond; resize(ctx, m.Rows, m.Columns) != nil && wait < time.Second; wait *= 2 {
-				sleep(ctx, wait, nil)
+			backoff := ctxtime.Backoff{First: 10 * time.Millisecond, Max: time.Second}
+			for n := 0; resize(ctx, m.Rows, m.Columns) != nil && backoff.Pause(n) < backoff.Max; n++ {
+				sleep(ctx, backoff.Pause(n), nil)
 			}
 		}
 	}
