@@ -26,7 +26,7 @@
 //
 // A Batch is the unit of change: applied whole or not at all, by Store.Apply, at a raft index. Apply is deterministic:
 // times, IDs and choices come from the proposer, so that every manager that applies the same batches has the same
-// store. Optimistic concurrency is Op.Expected against Header.Modified (ErrSequence: read again, decide again). The
+// store. Optimistic concurrency is Op.Expected against Header.Modified (after ErrSequence, Transact decides again). The
 // store itself ensures uniqueness: names, addresses inside a network (tasks, virtual IPs, gateways), mesh addresses and
 // published ingress ports are claims (claims.go). Apply updates them with the objects, and refuses a claim that another
 // object has.

@@ -234,19 +234,17 @@ func (c *Cluster) detach(ctx context.Context, node, id string) error {
 
 // changeAttachment changes a task that a node has attached, unless it is being removed.
 func (c *Cluster) changeAttachment(ctx context.Context, node, id string, change func(*state.Task)) error {
-	for {
-		t := c.store.View().Task(id)
+	return state.Transact(ctx, c.store, c.Propose, func(v state.View) (state.Batch, error) {
+		t := v.Task(id)
 		attachedByNode := t != nil && t.Single() && t.NodeID == node
 		if !attachedByNode || t.DesiredState == swarm.TaskStateRemove {
-			return nil
+			return state.Batch{}, nil
 		}
+
 		next := t.Clone()
 		change(next)
-		err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: t.Modified})
-		if !errors.Is(err, state.ErrSequence) {
-			return err
-		}
-	}
+		return state.UpdateBatch(next, time.Now()), nil
+	})
 }
 
 // newAttachmentTask checks a node's request, and returns the task and its revision.

@@ -67,7 +67,7 @@ type Config struct {
 	// ClusterVolumes attaches cluster volumes to nodes, while this manager leads.
 	ClusterVolumes ClusterVolumes
 	// Migrate converts the objects that earlier releases have stored (migrate.Swarm). It may be nil.
-	Migrate  func(context.Context, *state.Store, func(context.Context, state.Batch) (uint64, error)) error
+	Migrate  func(context.Context, *state.Store, state.Propose) error
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
 
@@ -83,7 +83,7 @@ type ClusterVolumes interface {
 	// unmount a volume, and returns the tasks that still use it.
 	Lead(
 		ctx context.Context, store *state.Store,
-		propose func(context.Context, state.Batch) (index uint64, err error),
+		propose state.Propose,
 		release func(ctx context.Context, nodeID, volumeID string) (users []string, err error),
 	) error
 }

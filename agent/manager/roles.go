@@ -106,21 +106,19 @@ func (c *Cluster) changeRole(ctx context.Context, n *state.Node) error {
 
 // changeNode writes a change of a node, unless the node is gone or the change has no effect.
 func (c *Cluster) changeNode(ctx context.Context, id string, change func(*state.Node)) error {
-	for {
-		old := c.store.View().Node(id)
+	return state.Transact(ctx, c.store, c.Propose, func(v state.View) (state.Batch, error) {
+		old := v.Node(id)
 		if old == nil {
-			return nil
+			return state.Batch{}, nil
 		}
+
 		next := old.Clone()
 		change(next)
 		if next.Role == old.Role && next.Former == old.Former && next.ControlAddr == old.ControlAddr {
-			return nil
+			return state.Batch{}, nil
 		}
-		err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: old.Modified})
-		if !errors.Is(err, state.ErrSequence) && !errors.Is(err, state.ErrNotFound) {
-			return err
-		}
-	}
+		return state.UpdateBatch(next, time.Now()), nil
+	})
 }
 
 type removedNodes struct {

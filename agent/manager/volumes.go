@@ -66,15 +66,9 @@ func (c *Cluster) serveVolumeRemoved(ctx context.Context, node string, r *http.R
 		return nil, err
 	}
 
-	for {
-		ops := afterRemoval(c.store.View(), node, req.Name)
-		if len(ops) == 0 {
-			return struct{}{}, nil
-		}
-		if err := c.commit(ctx, ops...); !errors.Is(err, state.ErrSequence) {
-			return struct{}{}, err
-		}
-	}
+	return struct{}{}, state.Transact(ctx, c.store, c.Propose, func(v state.View) (state.Batch, error) {
+		return state.Batch{Ops: afterRemoval(v, node, req.Name), Time: time.Now()}, nil
+	})
 }
 
 // afterRemoval returns the changes that let tasks start empty after a user has removed a node's volume. There are none

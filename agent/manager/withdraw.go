@@ -2,8 +2,8 @@ package manager
 
 import (
 	"context"
-	"errors"
 	"net/http"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/state"
@@ -20,17 +20,16 @@ func (c *Cluster) serveWithdraw(ctx context.Context, node string, _ *http.Reques
 
 // withdrawNode removes a node that has never taken part.
 func (c *Cluster) withdrawNode(ctx context.Context, id string) error {
-	for {
-		n := c.store.View().Node(id)
+	return state.Transact(ctx, c.store, c.Propose, func(v state.View) (state.Batch, error) {
+		n := v.Node(id)
 		if n == nil {
-			return nil
+			return state.Batch{}, nil
 		}
 		if _, in := c.raftMember(id); in || n.Issuer != "" {
-			return rpc.ErrForbidden.With("the node has taken part: `meshswarm node rm` removes it")
+			return state.Batch{}, rpc.ErrForbidden.With("the node has taken part: `meshswarm node rm` removes it")
 		}
-		err := c.commit(ctx, state.Op{Action: state.Delete, Object: n, Expected: n.Modified})
-		if !errors.Is(err, state.ErrSequence) {
-			return err
-		}
-	}
+
+		op := state.Op{Action: state.Delete, Object: n, Expected: n.Modified}
+		return state.Batch{Ops: []state.Op{op}, Time: time.Now()}, nil
+	})
 }

@@ -13,15 +13,12 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// Propose commits a batch, and returns when the store has it.
-type Propose = func(context.Context, state.Batch) (index uint64, err error)
-
 // swarmSteps return an update for each object that has an old form.
 var swarmSteps = []func(state.View) []state.Op{raiseLevel, finishDeploys, raisePolicyLevels, recordProjectBinds}
 
 // Swarm converts the objects in the leader's store. Each gets a batch of its own, so that one which cannot be written
 // does not hold back the others. The error names those objects, and the next call tries them again.
-func Swarm(ctx context.Context, store *state.Store, propose Propose) error {
+func Swarm(ctx context.Context, store *state.Store, propose state.Propose) error {
 	var failures []error
 	for _, step := range swarmSteps {
 		failures = append(failures, runStep(ctx, step, store, propose))
@@ -30,7 +27,7 @@ func Swarm(ctx context.Context, store *state.Store, propose Propose) error {
 }
 
 // runStep commits the updates of a step. It repeats the step if a request has changed one of its objects meanwhile.
-func runStep(ctx context.Context, step func(state.View) []state.Op, store *state.Store, propose Propose) error {
+func runStep(ctx context.Context, step func(state.View) []state.Op, store *state.Store, propose state.Propose) error {
 	for {
 		var failures []error
 		hasConflict := false

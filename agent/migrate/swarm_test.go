@@ -16,7 +16,7 @@ import (
 var began = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
 // oldStore returns a store whose objects were created at began.
-func oldStore(t *testing.T, objects ...state.Object) (*state.Store, Propose) {
+func oldStore(t *testing.T, objects ...state.Object) (*state.Store, state.Propose) {
 	t.Helper()
 	store := state.New()
 	propose := rafttest.NewProposer(store).Propose
@@ -31,7 +31,7 @@ func oldStore(t *testing.T, objects ...state.Object) (*state.Store, Propose) {
 	return store, propose
 }
 
-func mustMigrate(t *testing.T, store *state.Store, propose Propose) {
+func mustMigrate(t *testing.T, store *state.Store, propose state.Propose) {
 	t.Helper()
 	if err := Swarm(t.Context(), store, propose); err != nil {
 		t.Fatal(err)

@@ -107,7 +107,7 @@ type noClusterVolumes struct{}
 
 // Lead implements manager.ClusterVolumes.
 func (noClusterVolumes) Lead(
-	context.Context, *state.Store, func(context.Context, state.Batch) (uint64, error),
+	context.Context, *state.Store, state.Propose,
 	func(context.Context, string, string) ([]string, error),
 ) error {
 	return nil

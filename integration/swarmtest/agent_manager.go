@@ -108,7 +108,7 @@ func (a *agent) fetchReport(ctx context.Context, nodeID string) (*stats.Report, 
 type noPlugins struct{}
 
 func (noPlugins) Lead(
-	context.Context, *state.Store, func(context.Context, state.Batch) (uint64, error),
+	context.Context, *state.Store, state.Propose,
 	func(context.Context, string, string) ([]string, error),
 ) error {
 	return nil

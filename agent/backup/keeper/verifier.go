@@ -155,20 +155,21 @@ func (f *Verifier) startSomewhere(
 }
 
 // record stores the outcome of a rehearsal.
-func record(ctx context.Context, cluster Cluster, report api.Rehearsal) (err error) {
-	for range 5 { // the keeper changes the same object
-		now := time.Now()
-		c := cluster.Store().View().Cluster().Clone()
+func record(ctx context.Context, cluster Cluster, report api.Rehearsal) error {
+	err := state.Transact(ctx, cluster.Store(), cluster.Propose, func(v state.View) (state.Batch, error) {
+		c := v.Cluster().Clone()
 		if c.Backups == nil {
-			return nil
+			return state.Batch{}, nil
 		}
+
+		now := time.Now()
 		c.Backups.Verification = afterRehearsal(c.Backups.Verification, report, now.UTC().Truncate(time.Second))
-		op := state.Op{Action: state.Update, Object: c, Expected: c.Modified}
-		if _, err = cluster.Propose(ctx, state.Batch{Ops: []state.Op{op}, Time: now}); err == nil {
-			return nil
-		}
+		return state.UpdateBatch(c, now), nil
+	})
+	if err != nil {
+		return apierr.Unavailable("record the outcome of the rehearsal: %w", err)
 	}
-	return apierr.Unavailable("record the outcome of the rehearsal: %w", err)
+	return nil
 }
 
 func afterRehearsal(old state.Verification, report api.Rehearsal, now time.Time) state.Verification {

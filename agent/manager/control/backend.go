@@ -100,38 +100,42 @@ func (b *Backend) View() (Cluster, state.View, error) {
 // maxTries limits how often a change is decided again because the object has changed in the meantime.
 const maxTries = 10
 
-// transaction proposes the ops that decide returns for the present view. If the store has changed before the proposal
-// is applied, it calls decide again. No ops mean success without a proposal.
-func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, error)) error {
+// transaction is state.Transact for a request: with the caller's scope, the checks that every change has to pass, and
+// the limits and errors of Docker's API. No ops mean success without a proposal.
+func (b *Backend) transaction(decide decision) error {
+	c, err := b.Manager()
+	if err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), RequestTimeout)
 	defer cancel()
-	var err error
-	for range maxTries {
-		c, v, merr := b.wholeView()
-		if merr != nil {
-			return merr
+
+	tries := 0
+	var refusal error
+	commit := func(ctx context.Context, batch state.Batch) (uint64, error) {
+		tries++
+		refusal = propose(ctx, c, batch)
+		return 0, refusal
+	}
+	err = state.Transact(ctx, c.Store(), commit, func(v state.View) (state.Batch, error) {
+		if tries == maxTries {
+			return state.Batch{}, fmt.Errorf("%s: the object keeps changing: %w", textOutOfSequence, refusal)
 		}
-		ops, derr := b.decide(c, v, decide)
-		if derr != nil || len(ops) == 0 {
-			return derr
+
+		ops, err := b.decide(c, v, decide)
+		if err != nil || len(ops) == 0 {
+			return state.Batch{}, err
 		}
 		if ops, err = b.followGuards(v, ops); err != nil {
-			return err
+			return state.Batch{}, err
 		}
-		if err := checkSizes(v, ops); err != nil {
-			return err
-		}
-		if err = propose(ctx, c, state.Batch{Ops: ops, Time: b.Now()}); err == nil {
-			return nil
-		}
-		// Another request may have created or deleted the same object first, such as an entry of a stack's history.
-		collides := errors.Is(err, state.ErrExists) || errors.Is(err, state.ErrNotFound)
-		overtaken := collides && c.Store().Index() != v.Index()
-		if !errors.Is(err, state.ErrSequence) && !overtaken {
-			return proposalError(err)
-		}
+		return state.Batch{Ops: ops, Time: b.Now()}, checkSizes(v, ops)
+	})
+	if failed, ok := err.(*state.ProposalError); ok {
+		return proposalError(failed.Err)
 	}
-	return fmt.Errorf("%s: the object keeps changing: %w", textOutOfSequence, err)
+	return err
 }
 
 // change is a transaction about the object that find returns for term.

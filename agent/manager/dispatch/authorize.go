@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 
@@ -134,7 +135,8 @@ func (t *term) checkLevel(r *http.Request, id string) error {
 		Ops:  []state.Op{{Action: state.Update, Object: n, Expected: old.Modified}},
 		Time: t.cfg.Clock.Now(),
 	})
-	if err != nil && !retry(err) {
+	hasChanged := errors.Is(err, state.ErrSequence) || errors.Is(err, state.ErrNotFound)
+	if err != nil && !hasChanged {
 		t.log.Warn("store why a node is down", "node", id, "err", err)
 	}
 	return refusal

@@ -25,11 +25,6 @@ type Proposer interface {
 // maxOps limits a batch, like in Swarm.
 const maxOps = 200
 
-// retry reports whether a proposal failed because the store has changed: read it and decide again.
-func retry(err error) bool {
-	return errors.Is(err, state.ErrSequence) || errors.Is(err, state.ErrNotFound)
-}
-
 // Clock is the leader's clock.
 type Clock interface {
 	Now() time.Time

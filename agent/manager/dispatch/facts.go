@@ -157,75 +157,97 @@ func isMeshKey(text string) bool {
 
 // register stores the node's facts, and that it is ready, if the store differs.
 func (s *session) register(ctx context.Context) error {
-	var tooLarge [2]uint64 // the versions of the node and of its facts that did not fit together
-	for {
-		view := s.term.cfg.Store.View()
-		old := view.Node(s.node)
-		if old == nil {
-			return errGone
-		}
-		s.mu.Lock()
-		facts, version, note := s.facts, s.factsVersion, s.cloneNote
-		s.mu.Unlock()
-		watched := s.term.watched.all.Load()
-		if s.storedAs == old.Modified && s.storedVersion == version && s.storedWatched == watched {
-			return nil
-		}
-		n := s.describe(old, facts)
-		n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
-		n.MachinePaths = mergeMachinePaths(view, old.MachinePaths, facts.MachinePaths)
-		n.SetMessage(cmp.Or(facts.engineProblem(), note))
-		isFull := tooLarge == [2]uint64{old.Modified, version}
-		if isFull {
-			asFull(n, old)
-		}
-		ops := endDrill(view.Cluster(), old)
-		if other := nodeChangingKey(view, n); n.Mesh.NextKey != "" && other != nil {
-			if s.term.keyChangeOverdue(other) {
-				ops = append(ops, state.Op{
-					Action:   state.Update,
-					Object:   withoutNextKey(other),
-					Expected: other.Modified,
-				})
-			} else {
-				n.Mesh.NextKey = "" // the node will try again
-			}
-		}
-		if len(ops) == 0 && reflect.DeepEqual(old, n) {
-			s.storedAs = old.Modified
-			s.storedVersion = version
-			s.storedWatched = watched
-			return nil
-		}
-		keysChanged := n.Mesh.PublicKey != old.Mesh.PublicKey || n.Mesh.NextKey != old.Mesh.NextKey
-		if keysChanged && keyTaken(view, n) {
-			s.term.refuse(s.node, "mesh_key", "node claims the mesh key of another one", "addr", s.addr)
-			return errMeshKey
-		}
-		_, err := s.term.cfg.Proposer.Propose(ctx, state.Batch{
-			Ops:  append(ops, state.Op{Action: state.Update, Object: n, Expected: old.Modified}),
-			Time: s.term.cfg.Clock.Now(),
-		})
-		keyChangeCollided := errors.Is(err, state.ErrTaken) && n.Mesh.NextKey != ""
-		if retry(err) || keyChangeCollided {
-			continue
-		}
-		if errors.Is(err, state.ErrTooLarge) && !isFull {
-			tooLarge = [2]uint64{old.Modified, version}
-			continue
-		}
-		if err != nil {
-			return fmt.Errorf("register node: %w", err)
-		}
-		switch {
-		case old.Status.State == n.Status.State:
-		case n.Status.State == swarm.NodeStateReady:
-			s.term.log.Info("node is ready", "node", s.node, "addr", n.Status.Addr)
-		default:
-			s.term.log.Warn("node gets no new tasks", "node", s.node, "err", n.Status.Message)
-		}
-		return nil
+	r := registration{session: s}
+	err := state.Transact(ctx, s.term.cfg.Store, r.propose, r.decide)
+	if _, ok := errors.AsType[*state.ProposalError](err); ok {
+		return fmt.Errorf("register node: %w", err)
 	}
+	if err != nil || r.next == nil {
+		return err
+	}
+
+	switch status := r.next.Status; status.State {
+	case r.old.Status.State:
+	case swarm.NodeStateReady:
+		s.term.log.Info("node is ready", "node", s.node, "addr", status.Addr)
+	default:
+		s.term.log.Warn("node gets no new tasks", "node", s.node, "err", status.Message)
+	}
+	return nil
+}
+
+// registration is the transaction of session.register.
+type registration struct {
+	session *session
+	// The last decision replaces old with next, which is nil if there is nothing to store.
+	old, next *state.Node
+	// versions are those of the node and its facts in the last decision, and tooLarge those that did not fit together.
+	versions, tooLarge [2]uint64
+}
+
+func (r *registration) decide(view state.View) (state.Batch, error) {
+	s := r.session
+	r.next = nil
+	old := view.Node(s.node)
+	if old == nil {
+		return state.Batch{}, errGone
+	}
+
+	s.mu.Lock()
+	facts, version, note := s.facts, s.factsVersion, s.cloneNote
+	s.mu.Unlock()
+	watched := s.term.watched.all.Load()
+	if s.storedAs == old.Modified && s.storedVersion == version && s.storedWatched == watched {
+		return state.Batch{}, nil
+	}
+
+	n := s.describe(old, facts)
+	n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
+	n.MachinePaths = mergeMachinePaths(view, old.MachinePaths, facts.MachinePaths)
+	n.SetMessage(cmp.Or(facts.engineProblem(), note))
+	r.versions = [2]uint64{old.Modified, version}
+	if r.versions == r.tooLarge {
+		asFull(n, old)
+	}
+
+	ops := endDrill(view.Cluster(), old)
+	if other := nodeChangingKey(view, n); n.Mesh.NextKey != "" && other != nil {
+		if s.term.keyChangeOverdue(other) {
+			ops = append(ops, state.Op{Action: state.Update, Object: withoutNextKey(other), Expected: other.Modified})
+		} else {
+			n.Mesh.NextKey = "" // the node will try again
+		}
+	}
+	if len(ops) == 0 && reflect.DeepEqual(old, n) {
+		s.storedAs = old.Modified
+		s.storedVersion = version
+		s.storedWatched = watched
+		return state.Batch{}, nil
+	}
+
+	keysChanged := n.Mesh.PublicKey != old.Mesh.PublicKey || n.Mesh.NextKey != old.Mesh.NextKey
+	if keysChanged && keyTaken(view, n) {
+		s.term.refuse(s.node, "mesh_key", "node claims the mesh key of another one", "addr", s.addr)
+		return state.Batch{}, errMeshKey
+	}
+
+	r.old = old
+	r.next = n
+	ops = append(ops, state.Op{Action: state.Update, Object: n, Expected: old.Modified})
+	return state.Batch{Ops: ops, Time: s.term.cfg.Clock.Now()}, nil
+}
+
+// propose reports a conflict for the refusals that the next decision avoids.
+func (r *registration) propose(ctx context.Context, b state.Batch) (uint64, error) {
+	index, err := r.session.term.cfg.Proposer.Propose(ctx, b)
+	switch {
+	case errors.Is(err, state.ErrTaken) && r.next.Mesh.NextKey != "": // another node has begun to change its key
+		return 0, state.ErrSequence
+	case errors.Is(err, state.ErrTooLarge) && r.versions != r.tooLarge:
+		r.tooLarge = r.versions
+		return 0, state.ErrSequence
+	}
+	return index, err
 }
 
 // endDrill returns the change that removes state.LabelRestored, if the swarm was restored from a backup and n is a node

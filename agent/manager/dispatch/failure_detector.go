@@ -197,9 +197,9 @@ func (t *term) removeSilent() []string {
 
 // markDown stores that nodes are down. If a node registers meanwhile, its session marks it as ready again.
 func (t *term) markDown(ctx context.Context, nodes []string) error {
-	for {
-		view := t.cfg.Store.View()
-		batch := state.Batch{Time: t.cfg.Clock.Now()}
+	var batch state.Batch
+	err := state.Transact(ctx, t.cfg.Store, t.cfg.Proposer.Propose, func(view state.View) (state.Batch, error) {
+		batch = state.Batch{Time: t.cfg.Clock.Now()}
 		for _, id := range nodes {
 			n := view.Node(id)
 			if n == nil || n.Status.State == swarm.NodeStateDown || t.session(id) != nil {
@@ -215,25 +215,20 @@ func (t *term) markDown(ctx context.Context, nodes []string) error {
 			}
 			batch.Ops = append(batch.Ops, state.Op{Action: state.Update, Object: n, Expected: n.Modified})
 		}
-		if len(batch.Ops) == 0 {
-			return nil
-		}
-		_, err := t.cfg.Proposer.Propose(ctx, batch)
-		if retry(err) {
-			continue
-		}
-		if errors.Is(err, state.ErrTooLarge) {
-			return t.markLargeDown(ctx, nodes)
-		}
-		if err != nil {
-			return fmt.Errorf("mark nodes down: %w", err)
-		}
-		for _, op := range batch.Ops {
-			t.metrics.down.Inc()
-			t.log.Warn("node is down", "node", op.Object.Key(), "err", errSilent)
-		}
-		return nil
+		return batch, nil
+	})
+	if errors.Is(err, state.ErrTooLarge) {
+		return t.markLargeDown(ctx, nodes)
 	}
+	if err != nil {
+		return fmt.Errorf("mark nodes down: %w", err)
+	}
+
+	for _, op := range batch.Ops {
+		t.metrics.down.Inc()
+		t.log.Warn("node is down", "node", op.Object.Key(), "err", errSilent)
+	}
+	return nil
 }
 
 // setHeartbeat records the heartbeat period of the swarm's spec (swarm update --dispatcher-heartbeat). A shorter one

@@ -139,38 +139,49 @@ func (j *Joiner) join(
 	if _, err := secrets.ParseToken(req.Token); err != nil {
 		return rpc.JoinResponse{}, rpc.ErrBadToken
 	}
-	for {
-		view := j.cfg.Store.View()
+
+	propose := func(ctx context.Context, b state.Batch) (uint64, error) {
+		index, err := j.cfg.Proposer.Propose(ctx, b)
+		if errors.Is(err, state.ErrTaken) { // by a node that has joined meanwhile
+			err = state.ErrSequence
+		}
+		return index, err
+	}
+	var resp rpc.JoinResponse
+	err := state.Transact(ctx, j.cfg.Store, propose, func(view state.View) (state.Batch, error) {
 		cluster := view.Cluster()
 		if cluster == nil {
-			return rpc.JoinResponse{}, rpc.ErrUnavailable.With("it is still starting")
+			return state.Batch{}, rpc.ErrUnavailable.With("it is still starting")
 		}
 		role, ok := roleOf(cluster, req.Token)
 		if !ok {
-			return rpc.JoinResponse{}, rpc.ErrBadToken
+			return state.Batch{}, rpc.ErrBadToken
 		}
+
 		node, err := newNode(req, role, callerAddr)
 		if err != nil {
-			return rpc.JoinResponse{}, err
+			return state.Batch{}, err
 		}
 		before := nodeByRequest(view, node.Request)
 		if before != nil {
 			node = before
 			if before.Issuer != "" || before.Role != role {
-				return rpc.JoinResponse{}, rpc.ErrBadRequest.With("this join request was used before")
+				return state.Batch{}, rpc.ErrBadRequest.With("this join request was used before")
 			}
 		}
+
 		signed, err := Sign(ctx, cluster, j.cfg.ExternalCA, req.CSR, node.ID, role, j.cfg.Clock.Now())
 		if err != nil {
-			return rpc.JoinResponse{}, err
+			return state.Batch{}, err
 		}
 		lock, err := lockFor(cluster, role)
 		if err != nil {
-			return rpc.JoinResponse{}, err
+			return state.Batch{}, err
 		}
+
 		ops := []state.Op{{Action: state.Verify, Object: cluster, Expected: cluster.Modified}}
 		if before == nil && countAbsent(view, callerAddr) >= maxAbsent {
-			return rpc.JoinResponse{}, rpc.ErrTooMany.With("%d nodes joined from %s and never came: "+
+			return state.Batch{}, rpc.ErrTooMany.With("%d nodes joined from %s and never came: "+
 				"remove them (`meshswarm node rm`), then join again", maxAbsent, callerAddr)
 		}
 		switch {
@@ -183,14 +194,8 @@ func (j *Joiner) join(
 			node.CertExpiry = signed.Expiry
 			ops = append(ops, state.Op{Action: state.Update, Object: node, Expected: before.Modified})
 		}
-		_, err = j.cfg.Proposer.Propose(ctx, state.Batch{Ops: ops, Time: j.cfg.Clock.Now()})
-		if retry(err) || errors.Is(err, state.ErrTaken) {
-			continue
-		}
-		if err != nil {
-			return rpc.JoinResponse{}, rpc.ErrUnavailable.With("add node: %v", err)
-		}
-		return rpc.JoinResponse{
+
+		resp = rpc.JoinResponse{
 			NodeID:       node.ID,
 			SwarmID:      cluster.ID,
 			Role:         certRole(role),
@@ -200,8 +205,16 @@ func (j *Joiner) join(
 			DataPathPort: cluster.DataPathPort,
 			RemoteAddr:   callerAddr,
 			Lock:         lock,
-		}, nil
+		}
+		return state.Batch{Ops: ops, Time: j.cfg.Clock.Now()}, nil
+	})
+	if _, ok := errors.AsType[*state.ProposalError](err); ok {
+		return rpc.JoinResponse{}, rpc.ErrUnavailable.With("add node: %v", err)
 	}
+	if err != nil {
+		return rpc.JoinResponse{}, err
+	}
+	return resp, nil
 }
 
 // nodeByRequest returns the node that a join request has added, or nil.

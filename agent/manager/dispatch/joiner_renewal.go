@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -92,38 +93,37 @@ func (j *Joiner) serveRenewal(
 // renew stores the expiry of a new certificate before the node gets it: a node that is removed must be refused for as
 // long as any of its certificates is valid. until is for Outlasting.
 func (j *Joiner) renew(ctx context.Context, nodeID string, csr []byte, until time.Time) (renewResponse, error) {
-	for {
-		view := j.cfg.Store.View()
-		cluster, old := view.Cluster(), view.Node(nodeID)
+	var resp renewResponse
+	err := state.Transact(ctx, j.cfg.Store, j.cfg.Proposer.Propose, func(v state.View) (state.Batch, error) {
+		cluster, old := v.Cluster(), v.Node(nodeID)
 		if cluster == nil || old == nil {
-			return renewResponse{}, rpc.ErrUnknownNode
+			return state.Batch{}, rpc.ErrUnknownNode
 		}
+
 		now := j.cfg.Clock.Now()
 		signed, err := Sign(ctx, Outlasting(cluster, until, now), j.cfg.ExternalCA, csr, nodeID, old.Role, now)
 		if err != nil {
-			return renewResponse{}, err
+			return state.Batch{}, err
 		}
-		resp := renewResponse{Certificate: signed.Cert, Roots: signed.Roots}
+		resp = renewResponse{Certificate: signed.Cert, Roots: signed.Roots}
 		if resp.Lock, err = lockFor(cluster, old.Role); err != nil {
-			return renewResponse{}, err
+			return state.Batch{}, err
 		}
 		if !signed.Expiry.After(old.CertExpiry) {
-			return resp, nil
+			return state.Batch{}, nil
 		}
+
 		n := old.Clone()
 		n.CertExpiry = signed.Expiry
-		_, err = j.cfg.Proposer.Propose(ctx, state.Batch{
-			Ops:  []state.Op{{Action: state.Update, Object: n, Expected: old.Modified}},
-			Time: j.cfg.Clock.Now(),
-		})
-		if retry(err) {
-			continue
-		}
-		if err != nil {
-			return renewResponse{}, rpc.ErrUnavailable.With("renew certificate: %v", err)
-		}
-		return resp, nil
+		return state.UpdateBatch(n, j.cfg.Clock.Now()), nil
+	})
+	if _, ok := errors.AsType[*state.ProposalError](err); ok {
+		return renewResponse{}, rpc.ErrUnavailable.With("renew certificate: %v", err)
 	}
+	if err != nil {
+		return renewResponse{}, err
+	}
+	return resp, nil
 }
 
 // Outlasting returns the settings with which Sign replaces a certificate that is not valid now, and ends at until. If

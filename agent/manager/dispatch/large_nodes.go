@@ -22,29 +22,31 @@ func (t *term) markLargeDown(ctx context.Context, nodes []string) error {
 		}
 		return t.markDown(ctx, nodes[half:])
 	}
-	for {
-		old := t.cfg.Store.View().Node(nodes[0])
-		if old == nil || t.session(old.ID) != nil {
-			return nil
+
+	id := nodes[0]
+	isDown := false
+	err := state.Transact(ctx, t.cfg.Store, t.cfg.Proposer.Propose, func(v state.View) (state.Batch, error) {
+		old := v.Node(id)
+		isDown = old != nil && t.session(id) == nil
+		if !isDown {
+			return state.Batch{}, nil
 		}
+
 		n := old.Clone()
 		dropRepeated(n)
 		n.Status.State, n.Down = swarm.NodeStateDown, t.cfg.Clock.Now()
-		op := state.Op{Action: state.Update, Object: n, Expected: old.Modified}
-		_, err := t.cfg.Proposer.Propose(ctx, state.Batch{Ops: []state.Op{op}, Time: n.Down})
-		switch {
-		case retry(err):
-			continue
-		case errors.Is(err, state.ErrTooLarge):
-			t.log.Error("node is down, and too large to be stored as such: remove some of its labels", "node", n.ID)
-		case err != nil:
-			return fmt.Errorf("mark node down: %w", err)
-		default:
-			t.metrics.down.Inc()
-			t.log.Warn("node is down", "node", n.ID, "err", errSilent)
-		}
-		return nil
+		return state.UpdateBatch(n, n.Down), nil
+	})
+	switch {
+	case errors.Is(err, state.ErrTooLarge):
+		t.log.Error("node is down, and too large to be stored as such: remove some of its labels", "node", id)
+	case err != nil:
+		return fmt.Errorf("mark node down: %w", err)
+	case isDown:
+		t.metrics.down.Inc()
+		t.log.Warn("node is down", "node", id, "err", errSilent)
 	}
+	return nil
 }
 
 // dropRepeated makes room in a node. It drops facts that the node reports again, and that no running task depends on.

@@ -143,24 +143,21 @@ func (t *term) collect(ctx context.Context) error {
 // store proposes the changes of reports until they are in the store.
 func (t *term) store(ctx context.Context, reports []report) error {
 	start := time.Now()
-	for {
-		batch := t.batchOf(reports)
-		if len(batch.Ops) == 0 {
-			return nil
-		}
-		_, err := t.cfg.Proposer.Propose(ctx, batch)
-		switch {
-		case err == nil:
-			t.metrics.statuses.Add(float64(len(batch.Ops)))
-			t.metrics.store.Observe(time.Since(start).Seconds())
-			return nil
-		case retry(err):
-		case errors.Is(err, state.ErrTooLarge) && split(&reports):
-			return t.storeHalves(ctx, reports)
-		default:
-			return fmt.Errorf("store statuses: %w", err)
-		}
+	var batch state.Batch
+	err := state.Transact(ctx, t.cfg.Store, t.cfg.Proposer.Propose, func(v state.View) (state.Batch, error) {
+		batch = t.batchOf(v, reports)
+		return batch, nil
+	})
+	switch {
+	case errors.Is(err, state.ErrTooLarge) && split(&reports):
+		return t.storeHalves(ctx, reports)
+	case err != nil:
+		return fmt.Errorf("store statuses: %w", err)
+	case len(batch.Ops) > 0:
+		t.metrics.statuses.Add(float64(len(batch.Ops)))
+		t.metrics.store.Observe(time.Since(start).Seconds())
 	}
+	return nil
 }
 
 // split prepares reports for storeHalves: it cuts a single report in two, and leaves several as they are. It returns
@@ -187,8 +184,7 @@ func (t *term) storeHalves(ctx context.Context, reports []report) error {
 }
 
 // batchOf returns the changes of reports to the current store.
-func (t *term) batchOf(reports []report) state.Batch {
-	view := t.cfg.Store.View()
+func (t *term) batchOf(view state.View, reports []report) state.Batch {
 	batch := state.Batch{Time: t.cfg.Clock.Now()}
 	place := map[string]int{} // index of the task's op
 	for _, r := range reports {

@@ -36,26 +36,23 @@ func (d *Dispatcher) serveVolumeSet(w http.ResponseWriter, r *http.Request) {
 }
 
 func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.VolumeSetReport) error {
-	for {
-		v, now := d.cfg.Store.View(), d.cfg.Clock.Now()
+	err := state.Transact(ctx, d.cfg.Store, d.cfg.Proposer.Propose, func(v state.View) (state.Batch, error) {
 		old := v.VolumeSet(r.Set)
 		if old == nil {
-			return nil
+			return state.Batch{}, nil
 		}
+
+		now := d.cfg.Clock.Now()
 		s := old.WithReport(node, r, now.UTC().Round(0))
 		if reflect.DeepEqual(old, s) {
-			return nil
+			return state.Batch{}, nil
 		}
-		_, err := d.cfg.Proposer.Propose(ctx, state.Batch{
-			Ops: []state.Op{{Action: state.Update, Object: s, Expected: old.Modified}}, Time: now,
-		})
-		if err == nil {
-			return nil
-		}
-		if !retry(err) {
-			return rpc.Unavailable(err)
-		}
+		return state.UpdateBatch(s, now), nil
+	})
+	if err != nil {
+		return rpc.Unavailable(err)
 	}
+	return nil
 }
 
 // grantedOffSite returns the credentials for the off-site snapshots of a volume set. Only the set's holder may have

@@ -44,7 +44,7 @@ const (
 // LeaderConfig is what a Leader needs.
 type LeaderConfig struct {
 	Store   *state.Store
-	Propose func(context.Context, state.Batch) (index uint64, err error)
+	Propose state.Propose
 	// Dial connects to the CA, and to the addresses of names that wait for a certificate.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// DialDNS connects to name servers. If it is nil, the leader looks no names up.
@@ -297,18 +297,25 @@ func (t *term) start(term context.Context, host string, work func(*attempt, cont
 	})
 }
 
+// object is a pointer to a stored object.
+type object interface {
+	comparable
+	state.Object
+}
+
 // update stores a change of the object that get returns.
-func update[T state.Object](ctx context.Context, l *Leader, get func(state.View) T, change func(T) error) error {
-	for {
-		old := get(l.Store.View())
+func update[T object](ctx context.Context, l *Leader, get func(state.View) T, change func(T) error) error {
+	return state.Transact(ctx, l.Store, l.Propose, func(v state.View) (state.Batch, error) {
+		var none T
+		old := get(v)
+		if old == none {
+			return state.Batch{}, state.ErrNotFound
+		}
+
 		o := old.CloneObject().(T)
 		if err := change(o); err != nil {
-			return err
+			return state.Batch{}, err
 		}
-		op := state.Op{Action: state.Update, Object: o, Expected: old.Head().Modified}
-		_, err := l.Propose(ctx, state.Batch{Ops: []state.Op{op}, Time: time.Now()})
-		if !errors.Is(err, state.ErrSequence) {
-			return err
-		}
-	}
+		return state.UpdateBatch(o, time.Now()), nil
+	})
 }

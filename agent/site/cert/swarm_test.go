@@ -146,7 +146,7 @@ func (s *fakeSwarm) remove(o state.Object) {
 	s.apply(state.Op{Action: state.Delete, Object: o})
 }
 
-func edit[T state.Object](s *fakeSwarm, get func(state.View) T, change func(T)) {
+func edit[T object](s *fakeSwarm, get func(state.View) T, change func(T)) {
 	s.Helper()
 	if err := update(s.Context(), s.leader, get, func(o T) error { change(o); return nil }); err != nil {
 		s.Fatal(err)

@@ -32,7 +32,7 @@ const (
 // A Keeper keeps the address records of the hosts with the option dns, while its manager leads. Set all fields.
 type Keeper struct {
 	Store   *state.Store
-	Propose func(context.Context, state.Batch) (index uint64, err error)
+	Propose state.Propose
 	// Verify returns nil if a majority confirms that the manager still leads.
 	Verify func(context.Context) error
 	// Dial is Provider.Dial.

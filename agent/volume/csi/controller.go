@@ -3,7 +3,6 @@ package csi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -36,7 +35,7 @@ const (
 // node to unmount a volume, by calling Release there. Lead returns nil when ctx ends.
 func (n *Node) Lead(
 	ctx context.Context, store *state.Store,
-	propose func(context.Context, state.Batch) (index uint64, err error),
+	propose state.Propose,
 	release func(ctx context.Context, nodeID, volumeID string) (users []string, err error),
 ) error {
 	g, ctx := errgroup.WithContext(ctx)
@@ -63,7 +62,7 @@ func (n *Node) Lead(
 // term is the state of Lead.
 type term struct {
 	store   *state.Store
-	propose func(context.Context, state.Batch) (uint64, error)
+	propose state.Propose
 	release func(ctx context.Context, nodeID, volumeID string) ([]string, error)
 	plugins *Finder
 	log     *slog.Logger
@@ -269,24 +268,21 @@ func (t *term) setProblem(ctx context.Context, id string, err error) error {
 func (t *term) change(ctx context.Context, id string, do func(*state.ClusterVolume) (changed bool)) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	for {
-		c := t.store.View().ClusterVolume(id)
+
+	err := state.Transact(ctx, t.store, t.propose, func(v state.View) (state.Batch, error) {
+		c := v.ClusterVolume(id)
 		if c == nil {
-			return nil
+			return state.Batch{}, nil
 		}
+
 		c = c.Clone()
 		if !do(c) {
-			return nil
+			return state.Batch{}, nil
 		}
-		_, err := t.propose(ctx, state.Batch{
-			Ops:  []state.Op{{Action: state.Update, Object: c, Expected: c.Modified}},
-			Time: time.Now(),
-		})
-		if !errors.Is(err, state.ErrSequence) && !errors.Is(err, state.ErrNotFound) {
-			if err != nil {
-				err = fmt.Errorf("write down the state of a volume: %w", err)
-			}
-			return err
-		}
+		return state.UpdateBatch(c, time.Now()), nil
+	})
+	if err != nil {
+		return fmt.Errorf("write down the state of a volume: %w", err)
 	}
+	return nil
 }
