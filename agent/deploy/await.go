@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -150,7 +151,7 @@ func (r *run) startSuffices(service string, since time.Time) bool {
 		return false
 	}
 	_, want := r.wanted(service)
-	oneTry := valueOf(want.Spec.TaskTemplate.RestartPolicy).Condition == swarm.RestartPolicyConditionNone ||
+	oneTry := pointer.Value(want.Spec.TaskTemplate.RestartPolicy).Condition == swarm.RestartPolicyConditionNone ||
 		len(state.PreStartHooks(&want.Spec)) > 0
 	return !oneTry || r.sw.Now.Sub(since) > healthWait
 }

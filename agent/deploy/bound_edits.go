@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
@@ -30,7 +31,7 @@ func EditedBinds(one, other *swarm.ContainerSpec) (sources []string) {
 
 // boundDigest returns the digest that projectfiles.LabelBoundFiles has for the target of a mount, or "".
 func boundDigest(c *swarm.ContainerSpec, target string) string {
-	_, rest, _ := strings.Cut(","+valueOf(c).Labels[projectfiles.LabelBoundFiles], ","+path.Clean(target)+"=")
+	_, rest, _ := strings.Cut(","+pointer.Value(c).Labels[projectfiles.LabelBoundFiles], ","+path.Clean(target)+"=")
 	digest, _, _ := strings.Cut(rest, ",")
 	return digest
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 )
@@ -18,7 +19,7 @@ import (
 // whyItStays returns why an undo must not take back the change of a service, or "" if that is safe.
 func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 	listed, want := r.wanted(c.Name)
-	runsOnce := valueOf(want).Once || HasCompleted(&s.Spec, s.apiTasks())
+	runsOnce := pointer.Value(want).Once || HasCompleted(&s.Spec, s.apiTasks())
 	switch {
 	case c.Created && HasCopies(&s.Spec):
 		return "its volumes would lose their copies"
@@ -33,7 +34,7 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 	}
 	started, exited, runs, only500 := false, false, false, false
 	for _, t := range s.Tasks {
-		hasNewImage := valueOf(t.Spec.ContainerSpec).Image == image && !t.CreatedAt.Before(c.First)
+		hasNewImage := pointer.Value(t.Spec.ContainerSpec).Image == image && !t.CreatedAt.Before(c.First)
 		if state.IsHook(&t.Task) || !hasNewImage || !t.started() {
 			continue
 		}
@@ -46,7 +47,7 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 		return ""
 	}
 	servesSite := len(state.FormerPorts{}.Sites(s.Spec.Labels)) > 0
-	isOwnCode := valueOf(listed).Built && !s.mountsDatabase()
+	isOwnCode := pointer.Value(listed).Built && !s.mountsDatabase()
 	isApplication := servesSite || isOwnCode
 	isDown := exited && !runs
 	if isApplication && isDown {

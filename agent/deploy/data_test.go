@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -62,7 +63,7 @@ func TestRollbackOfSeeds(t *testing.T) {
 		got := restored.TaskTemplate.ContainerSpec
 		var mounts []string
 		for _, m := range got.Mounts {
-			mounts = append(mounts, m.Source+":"+m.Target+":"+valueOf(state.SeedOf(got, m)).SecretName)
+			mounts = append(mounts, m.Source+":"+m.Target+":"+pointer.Value(state.SeedOf(got, m)).SecretName)
 		}
 		if !slices.Equal(mounts, strings.Fields(c.want)) || len(got.Secrets) != len(mounts) {
 			t.Errorf("%s: %q with %d secrets, want %q", name, mounts, len(got.Secrets), c.want)

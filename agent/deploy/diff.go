@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -96,9 +97,9 @@ func withoutEmpty(tree map[string]any) map[string]any {
 // addsDirCreation reports whether an update lets engines create the directories of mounts that the service already
 // has. Such a change replaces no tasks.
 func addsDirCreation(have, want swarm.ServiceSpec) bool {
-	creates := func(m mount.Mount) bool { return valueOf(m.BindOptions).CreateMountpoint }
-	old := valueOf(have.TaskTemplate.ContainerSpec).Mounts
-	return slices.ContainsFunc(valueOf(want.TaskTemplate.ContainerSpec).Mounts, func(m mount.Mount) bool {
+	creates := func(m mount.Mount) bool { return pointer.Value(m.BindOptions).CreateMountpoint }
+	old := pointer.Value(have.TaskTemplate.ContainerSpec).Mounts
+	return slices.ContainsFunc(pointer.Value(want.TaskTemplate.ContainerSpec).Mounts, func(m mount.Mount) bool {
 		i := slices.IndexFunc(old, func(o mount.Mount) bool { return o.Target == m.Target })
 		return creates(m) && i >= 0 && !creates(old[i])
 	})
@@ -111,7 +112,7 @@ func specTree(s swarm.ServiceSpec) map[string]any {
 		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
 	}
 	state.FillUpdateConfigs(&s, state.ShownUpdateConfig)
-	endpoint := valueOf(s.EndpointSpec)
+	endpoint := pointer.Value(s.EndpointSpec)
 	endpoint.Mode = cmp.Or(endpoint.Mode, swarm.ResolutionModeVIP)
 	endpoint.Ports = slices.Clone(endpoint.Ports)
 	for i, p := range endpoint.Ports {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -31,7 +32,8 @@ func (p *planner) isLeftAlone(s *listed) bool {
 func (r *run) displaced() (all []*Service) {
 	for _, s := range r.sw.sorted() {
 		_, want := r.wanted(s.Spec.Name)
-		runsOnce := valueOf(want).Once || state.ModeOf(s.Spec.Mode).Job() || !slices.ContainsFunc(s.Tasks, Task.wanted)
+		runsOnce := pointer.Value(want).Once || state.ModeOf(s.Spec.Mode).Job() ||
+			!slices.ContainsFunc(s.Tasks, Task.wanted)
 		if r.change(s.Spec.Name) != nil || runsOnce || !s.canRestart() {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 	"github.com/meshswarm/meshswarm/state/sitespec"
@@ -25,7 +26,7 @@ func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 				}
 			}
 		}
-		stays := earlier[s.Spec.Name] == nil && (r.stays(s.Spec.Name) || !valueOf(r.change(s.Spec.Name)).Created)
+		stays := earlier[s.Spec.Name] == nil && (r.stays(s.Spec.Name) || !pointer.Value(r.change(s.Spec.Name)).Created)
 		for _, present := range state.SitesOf(s.Spec.Labels) {
 			if present.Standby {
 				continue

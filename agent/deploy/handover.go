@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
@@ -34,7 +35,7 @@ func (p *planner) planHandover(first []*listed) *handover {
 	h := &handover{planner: p, late: map[string]bool{}}
 	for _, s := range p.listed {
 		for _, site := range state.SitesOf(s.spec.Labels) {
-			if !site.Standby && !serves(state.SitesOf(valueOf(s.have).Spec.Labels), site) {
+			if !site.Standby && !serves(state.SitesOf(pointer.Value(s.have).Spec.Labels), site) {
 				h.findGivers(site, s.Name)
 			}
 		}

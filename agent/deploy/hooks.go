@@ -8,6 +8,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
@@ -116,7 +117,7 @@ func (s *listed) repository() string {
 // sharesPort reports whether two services publish the same port.
 func sharesPort(a, b *swarm.ServiceSpec) bool {
 	other := portrange.NewIndex(b.EndpointSpec)
-	return slices.ContainsFunc(valueOf(a.EndpointSpec).Ports, func(p swarm.PortConfig) bool {
+	return slices.ContainsFunc(pointer.Value(a.EndpointSpec).Ports, func(p swarm.PortConfig) bool {
 		_, both := other.Find(p)
 		return both && p.PublishedPort != 0
 	})

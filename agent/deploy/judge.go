@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -104,7 +105,7 @@ func (r *run) judge(s *Service) verdict {
 // updateFailure returns the failure of an update that the scheduler has paused or rolled back, or nil.
 func updateFailure(s *Service) *failure {
 	var message reason.Message
-	switch valueOf(s.UpdateStatus).State {
+	switch pointer.Value(s.UpdateStatus).State {
 	case swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused, swarm.UpdateStateRollbackStarted:
 		message = s.updateMessage()
 	case swarm.UpdateStateRollbackCompleted:
@@ -154,8 +155,8 @@ func (r *run) count(s *Service, since time.Time) verdict {
 	places := s.places()
 	v := verdict{wanted: wantedTasks(s, places)}
 	isJob := state.ModeOf(s.Spec.Mode).Job()
-	monitor := cmp.Or(valueOf(s.Spec.UpdateConfig).Monitor, state.DefaultMonitor)
-	monitored := valueOf(valueOf(s.UpdateStatus).CompletedAt)
+	monitor := cmp.Or(pointer.Value(s.Spec.UpdateConfig).Monitor, state.DefaultMonitor)
+	monitored := pointer.Value(pointer.Value(s.UpdateStatus).CompletedAt)
 	stable := true
 	for _, p := range places {
 		t, previous := p.current(), p.lastEnded()
@@ -213,7 +214,7 @@ func wantedTasks(s *Service, places []place) int {
 	case mode.GlobalJob != nil:
 		return len(places)
 	case mode.Global == nil:
-		return int(*cmp.Or(valueOf(mode.Replicated).Replicas, new(uint64(1))))
+		return int(*cmp.Or(pointer.Value(mode.Replicated).Replicas, new(uint64(1))))
 	}
 	nodes := map[string]bool{}
 	for _, t := range s.Tasks {
@@ -288,7 +289,7 @@ func (s *Service) isWarmingUp(c state.ServiceChange, now time.Time) bool {
 
 // startPeriod returns the start period of the service's health check, or 0.
 func (s *Service) startPeriod() time.Duration {
-	return valueOf(valueOf(s.Spec.TaskTemplate.ContainerSpec).Healthcheck).StartPeriod
+	return pointer.Value(pointer.Value(s.Spec.TaskTemplate.ContainerSpec).Healthcheck).StartPeriod
 }
 
 // overdue returns the failure of a service whose tasks have not come to run within its update timeout, or nil. A job

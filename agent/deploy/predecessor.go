@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -20,7 +21,7 @@ func (s *Service) awaitedStop(t Task) string {
 		isStopping := old.Status.State == swarm.TaskStateRunning && !old.wanted() && !old.NodeDown
 		isInPlace := state.PlaceOf(old.Slot, old.NodeID) == state.PlaceOf(t.Slot, t.NodeID)
 		if isStopping && isInPlace && !state.IsHook(&old.Task) {
-			grace := cmp.Or(valueOf(old.Spec.ContainerSpec).StopGracePeriod, new(state.DefaultStopGrace))
+			grace := cmp.Or(pointer.Value(old.Spec.ContainerSpec).StopGracePeriod, new(state.DefaultStopGrace))
 			return fmt.Sprintf("waits for the old task to finish, within its stop_grace_period of %s", *grace)
 		}
 	}

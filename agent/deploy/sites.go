@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -99,7 +100,7 @@ func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 // formerPort returns the hint for a site whose port is not served. It names the site's previous port, if that differs.
 func formerPort(s *Service, port uint16) string {
 	for _, site := range state.SitesOf(s.Spec.Labels) {
-		for _, old := range state.SitesOf(valueOf(s.PreviousSpec).Labels) {
+		for _, old := range state.SitesOf(pointer.Value(s.PreviousSpec).Labels) {
 			moved := old.Route() == site.Route() && old.Port != 0 && old.Port != site.Port
 			if moved && site.Port == port {
 				return fmt.Sprintf("until this deploy, %s used port %d; check the port in x-web", old.Route(), old.Port)

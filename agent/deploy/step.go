@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -61,7 +62,7 @@ type run struct {
 
 func newRun(old *state.Deploy, history []*state.Deploy, sw *Swarm) *run {
 	d := *old
-	progress := valueOf(old.Run)
+	progress := pointer.Value(old.Run)
 	progress.Changes = slices.Clone(progress.Changes)
 	progress.Messages = slices.Clip(progress.Messages)
 	progress.Stayed = slices.Clip(progress.Stayed)
@@ -250,7 +251,7 @@ func (r *run) act(a Action, service string) {
 	if s := r.sw.Services[service]; s != nil {
 		a.ID, a.Version = s.ID, s.Version.Index
 	}
-	text, _ := json.Marshal([]any{a.Spec, valueOf(r.sw.Services[service]).Spec}) // plain data
+	text, _ := json.Marshal([]any{a.Spec, pointer.Value(r.sw.Services[service]).Spec}) // plain data
 	r.actions = append(r.actions, a)
 	r.size += len(text) / 2
 	r.dirty = true

@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 )
@@ -85,7 +86,7 @@ func (s *Service) HookRuns() bool { return slices.ContainsFunc(s.Tasks, Task.run
 
 // updateMessage returns the message of the service's update, if it has one.
 func (s *Service) updateMessage() reason.Message {
-	return s.Reasons.Of(valueOf(s.UpdateStatus).Message)
+	return s.Reasons.Of(pointer.Value(s.UpdateStatus).Message)
 }
 
 func (s *Service) awaitsHook() bool { return s.updateMessage().Code == reason.HookRuns }
@@ -108,7 +109,9 @@ func (s *Service) lastHook() (last *Task) {
 	return last
 }
 
-func (s *Service) updateBegan() time.Time { return valueOf(valueOf(s.UpdateStatus).StartedAt) }
+func (s *Service) updateBegan() time.Time {
+	return pointer.Value(pointer.Value(s.UpdateStatus).StartedAt)
+}
 
 func (s *Service) updateIs(states ...swarm.UpdateState) bool {
 	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
@@ -152,11 +155,4 @@ func NameNetworks(spec swarm.ServiceSpec, name func(id string) string) swarm.Ser
 		}
 	}
 	return spec
-}
-
-func valueOf[T any](p *T) (value T) {
-	if p != nil {
-		value = *p
-	}
-	return value
 }

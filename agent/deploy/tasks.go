@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -19,9 +20,9 @@ const MaxAttempts = 3
 // Attempts returns how many tasks of one slot or node may end as last did before a service with this spec counts as
 // failed.
 func Attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
-	policy := valueOf(spec.TaskTemplate.RestartPolicy)
+	policy := pointer.Value(spec.TaskTemplate.RestartPolicy)
 	limit := MaxAttempts
-	if n := valueOf(policy.MaxAttempts); n > 0 {
+	if n := pointer.Value(policy.MaxAttempts); n > 0 {
 		limit = min(limit, int(n)+1)
 	}
 	switch {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 )
@@ -12,7 +13,7 @@ import (
 // whyNotUndone returns why a failed deploy is left as it is, or "".
 func (r *run) whyNotUndone() string {
 	_, failed := r.wanted(r.Failure.Service)
-	action := valueOf(valueOf(failed).Spec.UpdateConfig).FailureAction
+	action := pointer.Value(pointer.Value(failed).Spec.UpdateConfig).FailureAction
 	switch {
 	case len(r.Changes) == 0:
 		return "it has changed no service"
@@ -22,7 +23,7 @@ func (r *run) whyNotUndone() string {
 		return "the stack does not have `x-safe-deploys: true`"
 	case action == swarm.UpdateFailureActionPause, action == swarm.UpdateFailureActionContinue:
 		return "service " + r.Failure.Service + " has `failure_action: " + action + "`"
-	case !r.hasWayBack(valueOf(r.change(r.Failure.Service))):
+	case !r.hasWayBack(pointer.Value(r.change(r.Failure.Service))):
 		return "there is no earlier version to return to"
 	}
 	return ""
@@ -139,7 +140,7 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 		spec := CloneSpec(*c.Before)
 		if s := r.sw.Services[c.Name]; s != nil {
 			spec.TaskTemplate.ForceUpdate = s.Spec.TaskTemplate.ForceUpdate
-			if _, want := r.wanted(c.Name); want != nil && valueOf(want.Spec.Mode.Replicated).Replicas == nil {
+			if _, want := r.wanted(c.Name); want != nil && pointer.Value(want.Spec.Mode.Replicated).Replicas == nil {
 				spec.Mode = s.Spec.Mode // it may have been scaled since
 			}
 			if HasCopies(&s.Spec) {

@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // release is the version of this tree. One that ends in "-dev" is on the way to that release.
@@ -21,7 +21,7 @@ var version = ""
 // buildVersion is the release, and between releases also the commit, however the program was built.
 func buildVersion() string {
 	info, _ := debug.ReadBuildInfo()
-	return cmp.Or(version, withCommit(strings.TrimSpace(release), command.ValueOf(info).Main.Version))
+	return cmp.Or(version, withCommit(strings.TrimSpace(release), pointer.Value(info).Main.Version))
 }
 
 // withCommit adds the commit in a module's pseudo-version to a release that is not finished.

@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
 )
@@ -320,31 +321,31 @@ func (r *userRow) Exec() bool      { return access.RightsOf(&r.user).Exec }
 func (r *userRow) Created() string { return output.Ago(r.user.Created) }
 
 func (r *userRow) CreatedBy() string { return r.user.CreatedBy }
-func (r *userRow) Stacks() string    { return strings.Join(command.ValueOf(r.user.Scope).Stacks, ",") }
-func (r *userRow) Domains() string   { return strings.Join(command.ValueOf(r.user.Scope).Domains, ",") }
+func (r *userRow) Stacks() string    { return strings.Join(pointer.Value(r.user.Scope).Stacks, ",") }
+func (r *userRow) Domains() string   { return strings.Join(pointer.Value(r.user.Scope).Domains, ",") }
 
 func (r *userRow) RemoveVolumes() bool {
-	return r.user.Role == access.Admin || command.ValueOf(r.user.Scope).RemoveVolumes
+	return r.user.Role == access.Admin || pointer.Value(r.user.Scope).RemoveVolumes
 }
 
 func (r *userRow) Constraints() string {
-	return strings.Join(command.ValueOf(r.user.Scope).Confinement.Constraints, ",")
+	return strings.Join(pointer.Value(r.user.Scope).Confinement.Constraints, ",")
 }
 
 func (r *userRow) Memory() string {
-	if limit := command.ValueOf(r.user.Scope).Confinement.Memory; limit > 0 {
+	if limit := pointer.Value(r.user.Scope).Confinement.Memory; limit > 0 {
 		return units.BytesSize(float64(limit))
 	}
 	return ""
 }
 
 func (r *userRow) Egress() string {
-	return new(publicOnly(command.ValueOf(r.user.Scope).Confinement.PublicOnly)).String()
+	return new(publicOnly(pointer.Value(r.user.Scope).Confinement.PublicOnly)).String()
 }
 
 // hasLimitColumns reports whether a user has something that the table shows only if somebody has it.
 func hasLimitColumns(user state.User) bool {
-	s := command.ValueOf(user.Scope)
+	s := pointer.Value(user.Scope)
 	return s.RemoveVolumes || !state.SameJSON(s.Confinement, state.Confinement{})
 }
 

@@ -290,14 +290,6 @@ func (p *Program) Warn(warnings []string) {
 	}
 }
 
-// ValueOf returns what a pointer points to, or the zero value.
-func ValueOf[T any](p *T) (v T) {
-	if p != nil {
-		v = *p
-	}
-	return v
-}
-
 // IncompleteError holds the error that stopped a deploy, and a text about the steps that were not carried out.
 type IncompleteError struct {
 	Err       error

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/cli/opts"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state/devices"
 )
 
@@ -75,18 +76,18 @@ func ResourceKind(r swarm.GenericResource) string {
 	if r.NamedResourceSpec != nil {
 		return r.NamedResourceSpec.Kind
 	}
-	return ValueOf(r.DiscreteResourceSpec).Kind
+	return pointer.Value(r.DiscreteResourceSpec).Kind
 }
 
 // resourceName is empty for a counted resource.
-func resourceName(r swarm.GenericResource) string { return ValueOf(r.NamedResourceSpec).Value }
+func resourceName(r swarm.GenericResource) string { return pointer.Value(r.NamedResourceSpec).Value }
 
 // GenericResource formats a resource as the flags do.
 func GenericResource(r swarm.GenericResource) string {
 	if r.NamedResourceSpec != nil {
 		return r.NamedResourceSpec.Kind + "=" + r.NamedResourceSpec.Value
 	}
-	return fmt.Sprintf("%s=%d", ResourceKind(r), ValueOf(r.DiscreteResourceSpec).Value)
+	return fmt.Sprintf("%s=%d", ResourceKind(r), pointer.Value(r.DiscreteResourceSpec).Value)
 }
 
 // ResourceList formats resources for users.

@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 const (
@@ -222,7 +223,7 @@ func (p *Program) OtherManager(ctx context.Context, account, swarmID, nodeID str
 			return nil, err
 		}
 		info, err := node.Info(ctx)
-		managesSwarm := info.Swarm.ControlAvailable && ValueOf(info.Swarm.Cluster).ID == swarmID
+		managesSwarm := info.Swarm.ControlAvailable && pointer.Value(info.Swarm.Cluster).ID == swarmID
 		if err == nil && managesSwarm && info.Swarm.NodeID != nodeID {
 			return node, nil
 		}
@@ -235,7 +236,7 @@ func (p *Program) OtherManager(ctx context.Context, account, swarmID, nodeID str
 // checkSwarm returns an error unless the manager belongs to the swarm swarmID. It needs no leader.
 func (e endpoint) checkSwarm(ctx context.Context, node *client.Client, swarmID string) error {
 	info, err := node.Info(ctx)
-	if err == nil && ValueOf(info.Swarm.Cluster).ID != swarmID {
+	if err == nil && pointer.Value(info.Swarm.Cluster).ID != swarmID {
 		return fmt.Errorf("the node at %s is in another swarm now: name this context's managers with `meshswarm "+
 			"context create`", e.login)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -53,7 +54,7 @@ func nodeRuntime(d swarm.NodeDescription) string {
 }
 
 // DriverName returns a driver's name, or "" for nil.
-func DriverName(d *swarm.Driver) string { return ValueOf(d).Name }
+func DriverName(d *swarm.Driver) string { return pointer.Value(d).Name }
 
 // ControlPort is the default port at which managers accept nodes.
 const ControlPort = "2377"

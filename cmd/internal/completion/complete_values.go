@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // fileNames is a candidate that stands for all file names: the shell completes those itself.
@@ -166,7 +167,7 @@ func serviceNames(ctx context.Context, node *client.Client) (all []candidate, er
 	list, err := node.ServiceList(ctx, swarm.ServiceListOptions{})
 	for _, s := range list {
 		all = append(all, candidate{s.Spec.Name,
-			strings.SplitN(command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Image, "@", 2)[0]})
+			strings.SplitN(pointer.Value(s.Spec.TaskTemplate.ContainerSpec).Image, "@", 2)[0]})
 	}
 	return all, err
 }

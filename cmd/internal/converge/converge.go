@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -220,7 +221,7 @@ func (w *Watch) readTasks(ctx context.Context, s *snapshot) error {
 	}
 	switch mode := s.service.Spec.Mode; {
 	case mode.Replicated != nil:
-		s.wanted = int(command.ValueOf(mode.Replicated.Replicas))
+		s.wanted = int(pointer.Value(mode.Replicated.Replicas))
 	case mode.Global != nil:
 		s.wanted, err = w.wantedNodes(ctx, s)
 	}
@@ -285,7 +286,7 @@ func (w *Watch) currentUpdate(status *swarm.UpdateStatus) *swarm.UpdateStatus {
 	if old == nil || status == nil {
 		return status
 	}
-	sameStart := command.ValueOf(old.StartedAt).Equal(command.ValueOf(status.StartedAt))
+	sameStart := pointer.Value(old.StartedAt).Equal(pointer.Value(status.StartedAt))
 	if sameStart && old.State == status.State {
 		return nil
 	}
@@ -368,7 +369,7 @@ func monitor(s *snapshot) time.Duration {
 	if s.updateIs(swarm.UpdateStateRollbackStarted) {
 		config = s.service.Spec.RollbackConfig
 	}
-	return cmp.Or(command.ValueOf(config).Monitor, state.DefaultMonitor)
+	return cmp.Or(pointer.Value(config).Monitor, state.DefaultMonitor)
 }
 
 // lastFailure describes the newest task that failed since the update began, as text to append to the update's message.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -142,7 +142,7 @@ func LastLines(ctx context.Context, node *client.Client, t swarm.Task) (lines []
 	defer body.Close()
 	var text bytes.Buffer
 	from := io.LimitReader(body, deploy.MaxLogBytes)
-	if command.ValueOf(t.Spec.ContainerSpec).TTY {
+	if pointer.Value(t.Spec.ContainerSpec).TTY {
 		io.Copy(&text, from)
 	} else {
 		stdcopy.StdCopy(&text, &text, from)

@@ -10,8 +10,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/deploy"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -47,7 +47,7 @@ func (w *Watch) hookState(ctx context.Context, s *snapshot) string {
 		}
 	}
 	switch {
-	case last.CreatedAt.Before(command.ValueOf(s.status.StartedAt)):
+	case last.CreatedAt.Before(pointer.Value(s.status.StartedAt)):
 	case last.Status.State == swarm.TaskStateFailed:
 		if w.retried[0] != last.ID {
 			lines := append([]string{""}, LastLines(ctx, w.node, last)...)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -32,7 +33,7 @@ func (w *Watch) superseded(s *swarm.Service) error {
 
 	isStopped := s.Spec.Labels[state.LabelStackState] == state.StackStopped
 	wasStopped := w.first.Labels[state.LabelStackState] == state.StackStopped
-	replicas := command.ValueOf(s.Spec.Mode.Replicated).Replicas
+	replicas := pointer.Value(s.Spec.Mode.Replicated).Replicas
 	isRescaled := w.Replicas != nil && replicas != nil && *replicas != *w.Replicas
 	isUndone := !w.Rollback && isRollback(s.UpdateStatus) // updateStatus reports that, with its cause
 	isReplaced := w.OwnSpec && !isUndone && !state.SameJSON(w.first.TaskTemplate, s.Spec.TaskTemplate)
@@ -57,7 +58,7 @@ func (w *Watch) superseded(s *swarm.Service) error {
 func isRollback(status *swarm.UpdateStatus) bool {
 	return slices.Contains([]swarm.UpdateState{
 		swarm.UpdateStateRollbackStarted, swarm.UpdateStateRollbackPaused, swarm.UpdateStateRollbackCompleted,
-	}, command.ValueOf(status).State)
+	}, pointer.Value(status).State)
 }
 
 // hasEndedUnseen reports whether an update has completed before the first poll, and has left nothing to check.
@@ -76,7 +77,7 @@ func (w *Watch) hasEndedUnseen(ctx context.Context, s *snapshot) (bool, error) {
 // hasFailures reports whether a task of the update has failed. An update completes in spite of that if its failure
 // action is continue, or its failure ratio allows it.
 func (s *snapshot) hasFailures() bool {
-	began := command.ValueOf(command.ValueOf(s.status).StartedAt)
+	began := pointer.Value(pointer.Value(s.status).StartedAt)
 	return slices.ContainsFunc(s.tasks, func(t swarm.Task) bool {
 		hasFailed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
 		return hasFailed && !t.CreatedAt.Before(began)
@@ -111,7 +112,7 @@ func (w *Watch) noNodes(s *snapshot) (done bool, err error) {
 }
 
 func constraints(spec *swarm.ServiceSpec) []string {
-	return command.ValueOf(spec.TaskTemplate.Placement).Constraints
+	return pointer.Value(spec.TaskTemplate.Placement).Constraints
 }
 
 // stuck returns an error if tasks are missing outside an update, and no further one has come to run for too long. A job
@@ -139,7 +140,7 @@ func (w *Watch) stuck(s *snapshot) error {
 // overdue returns an error if the wait has not advanced within the time that an update would give a task.
 func (w *Watch) overdue(s *snapshot, why string) error {
 	spec := &s.service.Spec
-	check := command.ValueOf(command.ValueOf(spec.TaskTemplate.ContainerSpec).Healthcheck)
+	check := pointer.Value(pointer.Value(spec.TaskTemplate.ContainerSpec).Healthcheck)
 	limit := state.UpdateTimeout(spec.Labels) + check.StartPeriod
 	if time.Since(w.advanced) < limit {
 		return nil

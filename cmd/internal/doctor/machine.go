@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
@@ -42,7 +43,7 @@ func checkProgram(context.Context) []finding {
 		return oneFinding("program", stateBroken, "", "%v", err)
 	}
 	info, _ := debug.ReadBuildInfo()
-	if slices.Contains(command.ValueOf(info).Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"}) {
+	if slices.Contains(pointer.Value(info).Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"}) {
 		return oneFinding("program", stateLimited, "install a release, or build with CGO_ENABLED=0",
 			"built with cgo: gVisor, in the built-in engine, allows itself more system calls")
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -142,7 +143,7 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 		return in, errors.New("only an admin of the swarm may add nodes")
 	}
 	for _, n := range in.nodes {
-		status := command.ValueOf(n.ManagerStatus)
+		status := pointer.Value(n.ManagerStatus)
 		if status.Reachability != swarm.ReachabilityReachable {
 			continue
 		}
@@ -237,7 +238,7 @@ func (a *adding) awaitReady(ctx context.Context, result Result) (swarm.Node, err
 		case n.Status.State != swarm.NodeStateReady && !(isDrained(n) && n.Status.State == swarm.NodeStateDisconnected):
 			err = fmt.Errorf("it is %s: `meshswarm doctor` there says why", n.Status.State)
 		case n.Spec.Role == swarm.NodeRoleManager &&
-			command.ValueOf(n.ManagerStatus).Reachability != swarm.ReachabilityReachable:
+			pointer.Value(n.ManagerStatus).Reachability != swarm.ReachabilityReachable:
 			err = fmt.Errorf("the other managers cannot reach it at %s: open its control port there, run this "+
 				"command with another --advertise-addr, or run `meshswarm node demote %s`", n.Status.Addr, n.ID)
 		default:

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // invitation is what the command knows of the swarm when it adds a machine.
@@ -187,7 +188,7 @@ func (a *adding) moveManager(ctx context.Context, m machine, id string, to netip
 	}
 	for end := time.Now().Add(readyTimeout); time.Now().Before(end) && ctxtime.Sleep(ctx, pollEvery) == nil; {
 		n, _, _ := a.swarm.NodeInspectWithRaw(ctx, id) // it has just started
-		if command.ValueOf(n.ManagerStatus).Addr == to.String() {
+		if pointer.Value(n.ManagerStatus).Addr == to.String() {
 			a.note(m, "it now advertises %s, because other machines reach it only there", to.Addr())
 			return true, nil
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // loginsFor returns the logins that `docker login` has saved for the registries of a build. The others are not the
@@ -57,7 +58,7 @@ func usesRegistry(dockerfile []byte, b *compose.Build) func(key string) bool {
 
 	texts := slices.Concat([]string{string(dockerfile)}, b.CacheFrom, slices.Collect(maps.Values(b.Contexts)))
 	for _, value := range b.Args {
-		texts = append(texts, command.ValueOf(value))
+		texts = append(texts, pointer.Value(value))
 	}
 	for _, host := range hostName.FindAllString(strings.Join(texts, " "), -1) {
 		used[registryKey(host)] = true

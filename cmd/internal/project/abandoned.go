@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -99,7 +99,7 @@ func (a *adapter) abandonedVolume() string {
 // files may still give it to them.
 func (a *adapter) isInUse(volume string) bool {
 	for name, spec := range a.swarm.Deployed {
-		mounts := command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts
+		mounts := pointer.Value(spec.TaskTemplate.ContainerSpec).Mounts
 		mountsIt := slices.ContainsFunc(mounts, func(m mount.Mount) bool { return m.Source == volume })
 		if mountsIt && !slices.Contains(a.Inactive, name) {
 			return true

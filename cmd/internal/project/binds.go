@@ -9,7 +9,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -71,7 +71,7 @@ func (a *adapter) reportRestrictionsOf(s *compose.Service) {
 // only to read it does not count.
 func (a *adapter) hasSource(n *Node, s *compose.Service, m mount.Mount) bool {
 	deployed := a.swarm.deployedMount(s, m.Target)
-	wasCreated := deployed.ReadOnly && command.ValueOf(deployed.BindOptions).CreateMountpoint
+	wasCreated := deployed.ReadOnly && pointer.Value(deployed.BindOptions).CreateMountpoint
 	for source, found := range n.Paths {
 		if path.Clean(source) == m.Source {
 			return found.Exists && !(found.Empty && wasCreated)

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
@@ -62,7 +62,7 @@ func (a *adapter) followEdits(p *place) {
 
 // deployedDigest returns the digest that the deployed service has for a mount, or "".
 func (a *adapter) deployedDigest(b compose.Bind) string {
-	deployed := command.ValueOf(a.swarm.Deployed[a.Service(b.Service).Spec.Name].TaskTemplate.ContainerSpec)
+	deployed := pointer.Value(a.swarm.Deployed[a.Service(b.Service).Spec.Name].TaskTemplate.ContainerSpec)
 	return boundFiles(deployed.Labels)[path.Clean(b.Target)]
 }
 

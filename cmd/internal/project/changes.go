@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	deploys "github.com/meshswarm/meshswarm/agent/deploy"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
@@ -109,8 +109,8 @@ func (s *Swarm) rollback(wanted []swarm.ServiceSpec) (all []FileChanges) {
 		return slices.ContainsFunc(all, func(f FileChanges) bool { return f.Path == root })
 	}
 	for _, spec := range wanted {
-		c := command.ValueOf(spec.TaskTemplate.ContainerSpec)
-		present := command.ValueOf(s.Deployed[spec.Name].TaskTemplate.ContainerSpec)
+		c := pointer.Value(spec.TaskTemplate.ContainerSpec)
+		present := pointer.Value(s.Deployed[spec.Name].TaskTemplate.ContainerSpec)
 		for _, m := range c.Mounts {
 			from, to := state.SeedOf(&present, m), state.SeedOf(&c, m)
 			isSame := from != nil && to != nil && from.SecretName == to.SecretName
@@ -125,7 +125,7 @@ func (s *Swarm) rollback(wanted []swarm.ServiceSpec) (all []FileChanges) {
 		for _, to := range c.Secrets {
 			root := s.secret(to.SecretName).Spec.Labels[state.LabelProjectPath]
 			i := slices.IndexFunc(present.Secrets, func(from *swarm.SecretReference) bool {
-				return state.IsArchive(from) && from.File.Name == command.ValueOf(to.File).Name
+				return state.IsArchive(from) && from.File.Name == pointer.Value(to.File).Name
 			})
 			if state.IsArchive(to) && i >= 0 && present.Secrets[i].SecretName != to.SecretName && !isDone(root) {
 				all = append(all, compareSent(root, s.list(present.Secrets[i].SecretName), s.list(to.SecretName)))

@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -71,7 +71,7 @@ func Adapt(p *compose.Project, s *Swarm) (Report, error) {
 	maps.Copy(a.volumes, s.Volumes)
 	maps.Copy(a.seeded, s.Seeded)
 	for _, spec := range s.Deployed {
-		for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
+		for _, m := range pointer.Value(spec.TaskTemplate.ContainerSpec).Mounts {
 			if stands := state.ProjectPath(m); stands != "" {
 				a.volumes[m.Source] = stands
 				// The volume's own label counts, too: a stored spec of 0.4 mounts it without.

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -122,7 +122,7 @@ func (a *adapter) chooseRoot(p, above *place) {
 	case p.kind == compose.MountVolume && a.swarm.lacksSubpaths():
 		p.root = cmp.Or(root, p.Path)
 	case p.kind == compose.MountVolume:
-		p.root = cmp.Or(root, command.ValueOf(above).root, p.Path)
+		p.root = cmp.Or(root, pointer.Value(above).root, p.Path)
 	case root != "" && !isFile(p.Source):
 		p.root = root
 		p.err = fmt.Errorf("it is missing here, or is a part of volume %s, which did not start with the checkout's "+
@@ -368,7 +368,7 @@ func (a *adapter) hasArchive(secret string) bool { return a.deployedArchive(secr
 // deployedArchive returns a deployed service's reference to a version of a secret with files, or nil.
 func (a *adapter) deployedArchive(secret string) *swarm.SecretReference {
 	for _, name := range slices.Sorted(maps.Keys(a.swarm.Deployed)) {
-		for _, r := range command.ValueOf(a.swarm.Deployed[name].TaskTemplate.ContainerSpec).Secrets {
+		for _, r := range pointer.Value(a.swarm.Deployed[name].TaskTemplate.ContainerSpec).Secrets {
 			hasFiles := state.IsArchive(r) || state.IsSeed(r)
 			if hasFiles && strings.HasPrefix(r.SecretName, secret) {
 				return r

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
 )
@@ -244,7 +244,7 @@ func (a *adapter) reportDistantVolume(s *compose.Service, all []devices.Device) 
 		d, to := all[lackedBy(holders[0])], candidates[target].name()
 		text := fmt.Sprintf("%sservice %s: its volume %s is on %s, but %s is on %s: run `meshswarm volume move --to "+
 			"%[6]s %[3]s`", a.deviceAt(s, d), s.Key, volume, nodeNames(holders), d.Describe(), to)
-		replicas := command.ValueOf(s.Spec.Mode.Replicated).Replicas
+		replicas := pointer.Value(s.Spec.Mode.Replicated).Replicas
 		isSingle := a.wantsTasks(s) && (replicas == nil || *replicas == 1)
 		if _, exists := a.swarm.Deployed[s.Spec.Name]; exists && isSingle && !a.isDeployedWith(s, d) {
 			a.errs = append(a.errs, errors.New(text+", and deploy again"))

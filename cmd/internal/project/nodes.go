@@ -17,7 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
@@ -77,16 +77,16 @@ func (n *Node) admits(s *swarm.ServiceSpec) bool {
 
 // checked returns those parts of a task that nodes may have to refuse, and whether it has any.
 func checked(t swarm.TaskSpec) (_ swarm.TaskSpec, some bool) {
-	c := command.ValueOf(t.ContainerSpec)
+	c := pointer.Value(t.ContainerSpec)
 	out := swarm.TaskSpec{Resources: t.Resources, LogDriver: t.LogDriver, Networks: t.Networks,
 		ContainerSpec: &swarm.ContainerSpec{Ulimits: c.Ulimits}}
 	for _, m := range c.Mounts {
-		if command.ValueOf(m.VolumeOptions).DriverConfig != nil {
+		if pointer.Value(m.VolumeOptions).DriverConfig != nil {
 			out.ContainerSpec.Mounts = append(out.ContainerSpec.Mounts, m)
 		}
 	}
 	return out, len(state.LimitsOf(t.Resources))+len(c.Ulimits)+len(out.ContainerSpec.Mounts) > 0 ||
-		command.ValueOf(t.LogDriver).Name != "" || state.OwnNetworkOf(&t) != ""
+		pointer.Value(t.LogDriver).Name != "" || state.OwnNetworkOf(&t) != ""
 }
 
 // Depends reports whether anything in a project depends on what the nodes have.
@@ -209,7 +209,7 @@ func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 // seededMounts returns the volumes to which deployed services give a seed. One that started empty lacks the label.
 func (s *Swarm) seededMounts() (volumes []string) {
 	for _, spec := range s.Deployed {
-		for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
+		for _, m := range pointer.Value(spec.TaskTemplate.ContainerSpec).Mounts {
 			if state.IsSeeded(m) && !slices.Contains(volumes, m.Source) {
 				volumes = append(volumes, m.Source)
 			}
@@ -220,7 +220,7 @@ func (s *Swarm) seededMounts() (volumes []string) {
 
 // deployedMount returns what the deployed service mounts at a target; it is zero if there is nothing.
 func (s *Swarm) deployedMount(service *compose.Service, target string) mount.Mount {
-	for _, m := range command.ValueOf(s.Deployed[service.Spec.Name].TaskTemplate.ContainerSpec).Mounts {
+	for _, m := range pointer.Value(s.Deployed[service.Spec.Name].TaskTemplate.ContainerSpec).Mounts {
 		if path.Clean(m.Target) == path.Clean(target) {
 			return m
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -98,7 +98,7 @@ func (a *adapter) wantsTasks(s *compose.Service) bool {
 	if s.Spec.Mode.Replicated == nil {
 		return true
 	}
-	deployed := command.ValueOf(a.swarm.Deployed[s.Spec.Name].Mode.Replicated)
+	deployed := pointer.Value(a.swarm.Deployed[s.Spec.Name].Mode.Replicated)
 	replicas := cmp.Or(s.Spec.Mode.Replicated.Replicas, deployed.Replicas)
 	return replicas == nil || *replicas > 0
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -195,7 +195,7 @@ func (a *adapter) keepNested() (nested []compose.Bind) {
 			continue
 		}
 		c := a.container(b)
-		for _, m := range command.ValueOf(a.swarm.Deployed[s.Spec.Name].TaskTemplate.ContainerSpec).Mounts {
+		for _, m := range pointer.Value(a.swarm.Deployed[s.Spec.Name].TaskTemplate.ContainerSpec).Mounts {
 			name, isBelow := strings.CutPrefix(state.ProjectPath(m), b.Path+"/")
 			isNested := isBelow && m.Target == path.Join(b.Target, name)
 			isMounted := slices.ContainsFunc(a.Binds, func(o compose.Bind) bool {

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
@@ -109,7 +109,7 @@ var errDeployedFiles = errors.New("read its deployed files")
 
 func (s *Swarm) usesSecret(name string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(s.Deployed)), func(spec swarm.ServiceSpec) bool {
-		return slices.ContainsFunc(command.ValueOf(spec.TaskTemplate.ContainerSpec).Secrets,
+		return slices.ContainsFunc(pointer.Value(spec.TaskTemplate.ContainerSpec).Secrets,
 			func(r *swarm.SecretReference) bool { return r.SecretName == name })
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -27,7 +27,7 @@ func (k *Kind) NamesIn(s *swarm.ServiceSpec) (names []string) {
 	if k.Name == Secrets.Name {
 		return state.SecretNames(s)
 	}
-	for _, r := range command.ValueOf(s.TaskTemplate.ContainerSpec).Configs {
+	for _, r := range pointer.Value(s.TaskTemplate.ContainerSpec).Configs {
 		names = append(names, r.ConfigName)
 	}
 	return names

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -47,7 +48,7 @@ func checkMounts(p *command.Program, on compose.Machine, mounts []mount.Mount) e
 // on this machine. If it exists, the service needs its content: a node without it then rejects the task, which starts
 // on another node, instead of running it with an empty directory, or with a directory in place of a file or socket.
 func LimitDirectoryCreation(spec *swarm.ServiceSpec) {
-	mounts := command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts
+	mounts := pointer.Value(spec.TaskTemplate.ContainerSpec).Mounts
 	for i, m := range mounts {
 		if !createsSource(m) {
 			continue
@@ -77,7 +78,7 @@ func EngineSocketNote(ctx context.Context, p *command.Program, node *client.Clie
 		socket = "/run/meshswarm/meshswarm.sock" // root's socket, unless the node names another
 	}
 	why := ""
-	for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
+	for _, m := range pointer.Value(spec.TaskTemplate.ContainerSpec).Mounts {
 		switch name := path.Base(m.Source); {
 		case m.Type != mount.TypeBind:
 		case name == "docker.sock" || name == "podman.sock":

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -234,7 +234,7 @@ func (c *specChange) applyHealth() error {
 		"health-start-period":   {&check.StartPeriod, &h.startPeriod},
 		"health-start-interval": {&check.StartInterval, &h.startInterval},
 	} {
-		assign(c, flag, field.to, command.ValueOf(field.value.Value()))
+		assign(c, flag, field.to, pointer.Value(field.value.Value()))
 	}
 	assign(c, "health-retries", &check.Retries, int(h.retries))
 	if c.set("health-cmd") {

@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // applyContainerLists changes the container's lists that have an add and a remove flag.
@@ -36,7 +37,7 @@ func (c *specChange) applyContainerLists() {
 		spec.Hosts = changeHosts(spec.Hosts, o.hosts.GetSlice(), rm.hosts.GetSlice())
 	}
 	if c.any("dns-add", "dns-rm", "dns-option-add", "dns-option-rm", "dns-search-add", "dns-search-rm") {
-		old := command.ValueOf(spec.DNSConfig)
+		old := pointer.Value(spec.DNSConfig)
 		spec.DNSConfig = &swarm.DNSConfig{
 			Nameservers: changeSorted(old.Nameservers, o.dns, rm.dns),
 			Search:      changeSorted(old.Search, o.dnsSearch, rm.dnsSearch),
@@ -295,7 +296,7 @@ func (o *placementPrefs) String() string {
 func (*placementPrefs) Type() string { return "pref" }
 
 func prefText(p swarm.PlacementPreference) string {
-	return "spread=" + command.ValueOf(p.Spread).SpreadDescriptor
+	return "spread=" + pointer.Value(p.Spread).SpreadDescriptor
 }
 
 // changePrefs removes the preferences with the same text, and appends the new ones.

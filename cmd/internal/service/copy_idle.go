@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -88,7 +89,7 @@ func (c *copier) replacesMount(ctx context.Context, node *client.Client, id stri
 // restartsAtOnce reports whether `service restart` gives a service tasks that see what was copied.
 func restartsAtOnce(s swarm.Service) bool {
 	replicated := s.Spec.Mode.Replicated
-	wantsTasks := s.Spec.Mode.Global != nil || (replicated != nil && command.ValueOf(replicated.Replicas) > 0)
+	wantsTasks := s.Spec.Mode.Global != nil || (replicated != nil && pointer.Value(replicated.Replicas) > 0)
 	return wantsTasks && s.Spec.Labels[state.LabelStackState] == ""
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -130,23 +131,23 @@ func (r *Row) Mode() string {
 
 // Replicas compares the running tasks with the desired ones.
 func (r *Row) Replicas() string {
-	status := command.ValueOf(r.s.ServiceStatus)
+	status := pointer.Value(r.s.ServiceStatus)
 	text := fmt.Sprintf("%d/%d", status.RunningTasks, status.DesiredTasks)
 	if value := r.s.Spec.Labels[state.LabelStackState]; value != "" {
-		kept := command.ValueOf(command.ValueOf(r.s.Spec.Mode.Replicated).Replicas)
+		kept := pointer.Value(pointer.Value(r.s.Spec.Mode.Replicated).Replicas)
 		return fmt.Sprintf("%d/%d (%s)", status.RunningTasks, kept, value)
 	}
 	if state.Scheduled(&r.s.Spec) && status.DesiredTasks == 0 {
 		return text + " (idle)"
 	}
 	if job := r.s.Spec.Mode.ReplicatedJob; job != nil {
-		return fmt.Sprintf("%s (%d/%d completed)", text, status.CompletedTasks, command.ValueOf(job.TotalCompletions))
+		return fmt.Sprintf("%s (%d/%d completed)", text, status.CompletedTasks, pointer.Value(job.TotalCompletions))
 	}
 	if r.s.Spec.Mode.GlobalJob != nil {
 		return fmt.Sprintf("%s (%d/%d completed)", text, status.CompletedTasks, status.DesiredTasks+
 			status.CompletedTasks)
 	}
-	if limit := command.ValueOf(r.s.Spec.TaskTemplate.Placement).MaxReplicas; limit > 0 &&
+	if limit := pointer.Value(r.s.Spec.TaskTemplate.Placement).MaxReplicas; limit > 0 &&
 		r.s.Spec.Mode.Replicated != nil {
 		return fmt.Sprintf("%s (max %d per node)", text, limit)
 	}
@@ -155,7 +156,7 @@ func (r *Row) Replicas() string {
 
 // Image is the image without its digest.
 func (r *Row) Image() string {
-	return cmp.Or(r.running, shortImage(command.ValueOf(r.s.Spec.TaskTemplate.ContainerSpec).Image))
+	return cmp.Or(r.running, shortImage(pointer.Value(r.s.Spec.TaskTemplate.ContainerSpec).Image))
 }
 
 // shortImage is an image's name as users write it, without its digest.

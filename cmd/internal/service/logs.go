@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -107,11 +108,11 @@ func findLogSource(ctx context.Context, node *client.Client, name string) (logSo
 	if err == nil {
 		source := logSource{
 			path:  "/services/" + service.ID + "/logs",
-			tty:   command.ValueOf(service.Spec.TaskTemplate.ContainerSpec).TTY,
+			tty:   pointer.Value(service.Spec.TaskTemplate.ContainerSpec).TTY,
 			width: 1,
 		}
 		if mode := service.Spec.Mode.Replicated; mode != nil {
-			source.width = digits(int(command.ValueOf(mode.Replicas)))
+			source.width = digits(int(pointer.Value(mode.Replicas)))
 		}
 		return source, nil
 	}
@@ -124,7 +125,7 @@ func findLogSource(ctx context.Context, node *client.Client, name string) (logSo
 	}
 	return logSource{
 		path:  "/tasks/" + task.ID + "/logs",
-		tty:   command.ValueOf(task.Spec.ContainerSpec).TTY,
+		tty:   pointer.Value(task.Spec.ContainerSpec).TTY,
 		width: digits(task.Slot),
 	}, nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -228,7 +229,7 @@ func (s *logSearch) resolveService(ctx context.Context, name string) error {
 	s.query.Service = service.Spec.Name
 	s.names = []string{name}
 	if mode := service.Spec.Mode.Replicated; mode != nil {
-		s.slotWidth = digits(int(command.ValueOf(mode.Replicas)))
+		s.slotWidth = digits(int(pointer.Value(mode.Replicas)))
 	}
 	return nil
 }

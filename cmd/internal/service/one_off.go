@@ -25,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -208,7 +209,7 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 		return true, t.lostOutput(errors.New("the connection to the command has ended, and it may still be running"))
 	}
 	if broken != nil {
-		code := command.ValueOf(task.Status.ContainerStatus).ExitCode
+		code := pointer.Value(task.Status.ContainerStatus).ExitCode
 		return true, &command.StatusError{Code: max(code, 1), Err: t.lostOutput(broken)}
 	}
 	return true, resultOf(task)
@@ -250,7 +251,7 @@ func hasRun(t swarm.Task) bool {
 
 // resultOf returns nil for a task that has completed. Otherwise the error has the task's exit code, or 1.
 func resultOf(t swarm.Task) error {
-	code := command.ValueOf(t.Status.ContainerStatus).ExitCode
+	code := pointer.Value(t.Status.ContainerStatus).ExitCode
 	switch {
 	case t.Status.State == swarm.TaskStateComplete:
 		return nil

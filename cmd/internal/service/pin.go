@@ -13,6 +13,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // pinImage adds the digest and the platforms of its image to a service's spec. Docker's client does that, too, but it
@@ -65,7 +66,7 @@ func pinImage(ctx context.Context, p *command.Program, node *client.Client, spec
 
 func setPlatforms(t *swarm.TaskSpec, found registry.DistributionInspect) {
 	if len(found.Platforms) > 0 {
-		t.Placement = new(command.ValueOf(t.Placement))
+		t.Placement = new(pointer.Value(t.Placement))
 		t.Placement.Platforms = Platforms(found.Platforms)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -233,7 +234,7 @@ func (r *taskRow) Name() string { return r.name }
 func (r *taskRow) Node() string { return r.node }
 
 func (r *taskRow) Image() string {
-	image := command.ValueOf(r.t.Spec.ContainerSpec).Image
+	image := pointer.Value(r.t.Spec.ContainerSpec).Image
 	if r.trunc {
 		return shortImage(image)
 	}

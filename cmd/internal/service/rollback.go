@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -60,7 +61,7 @@ func rollBack(ctx context.Context, p *command.Program, node *client.Client, name
 // checkRollbackChanges refuses the rollback of a restart, which would only start the same version once more. A restart
 // that is under way or paused may be rolled back, to end it.
 func checkRollbackChanges(s swarm.Service) error {
-	update := command.ValueOf(s.UpdateStatus).State
+	update := pointer.Value(s.UpdateStatus).State
 	if update == swarm.UpdateStateUpdating || update == swarm.UpdateStatePaused {
 		return nil
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/cron"
 )
@@ -126,10 +127,10 @@ func (f *runFollower) printTasks(ctx context.Context) (result *state.Run, err er
 	}
 	slices.SortStableFunc(tasks, func(a, b swarm.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })
 	for _, t := range tasks {
-		if command.ValueOf(t.JobIteration).Index != f.iteration {
+		if pointer.Value(t.JobIteration).Index != f.iteration {
 			continue
 		}
-		st, made := t.Status, command.ValueOf(t.Status.ContainerStatus)
+		st, made := t.Status, pointer.Value(t.Status.ContainerStatus)
 		result = &state.Run{}
 		if st.State != swarm.TaskStateComplete {
 			result = &state.Run{Error: cmp.Or(st.Err, st.Message, string(st.State)), ExitCode: made.ExitCode}
@@ -160,7 +161,7 @@ func (f *runFollower) printLog(ctx context.Context, t swarm.Task) error {
 			return err
 		}
 		defer body.Close()
-		if command.ValueOf(t.Spec.ContainerSpec).TTY {
+		if pointer.Value(t.Spec.ContainerSpec).TTY {
 			_, err = io.Copy(stdout, body)
 		} else {
 			_, err = stdcopy.StdCopy(stdout, stderr, body)

@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // Command is `service`.
@@ -120,7 +121,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		return err
 	}
 	had := service.Spec.TaskTemplate
-	had.ContainerSpec = new(command.ValueOf(had.ContainerSpec)) // the change is made in place
+	had.ContainerSpec = new(pointer.Value(had.ContainerSpec)) // the change is made in place
 	change := specChange{o: o, set: c.IsSet, node: node, spec: &service.Spec}
 	if err := change.apply(c.Context); err != nil {
 		return err
@@ -135,7 +136,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	}
 	update := swarm.ServiceUpdateOptions{RegistryAuthFrom: swarm.RegistryAuthFromSpec}
 	if o.registryAuth {
-		ref := command.ValueOf(service.Spec.TaskTemplate.ContainerSpec).Image
+		ref := pointer.Value(service.Spec.TaskTemplate.ContainerSpec).Image
 		if update.EncodedRegistryAuth, err = image.RegistryAuth(ref); err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -301,9 +301,9 @@ func (u *updateOptions) apply(config *swarm.UpdateConfig, set func(string) bool)
 // config is nil if no flag sets it: then the image's own healthcheck applies.
 func (h *healthOptions) config() (*container.HealthConfig, error) {
 	config := container.HealthConfig{
-		Interval: command.ValueOf(h.interval.Value()), Timeout: command.ValueOf(h.timeout.Value()),
+		Interval: pointer.Value(h.interval.Value()), Timeout: pointer.Value(h.timeout.Value()),
 		Retries:     int(h.retries),
-		StartPeriod: command.ValueOf(h.startPeriod.Value()), StartInterval: command.ValueOf(h.startInterval.Value()),
+		StartPeriod: pointer.Value(h.startPeriod.Value()), StartInterval: pointer.Value(h.startInterval.Value()),
 	}
 	hasTimes := config.Interval != 0 || config.Timeout != 0 || config.StartPeriod != 0 || config.StartInterval != 0
 	given := h.cmd != "" || h.retries != 0 || hasTimes

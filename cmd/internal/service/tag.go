@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // Tag is a manager's answer to the question which image a tag refers to.
@@ -124,7 +125,7 @@ func CheckNotLost(tag string, i registry.DistributionInspect) error {
 		"node\nNothing was changed", tag, i.Descriptor.Annotations[api.AnnotationLost])
 }
 
-func imageOf(t swarm.TaskSpec) string { return command.ValueOf(t.ContainerSpec).Image }
+func imageOf(t swarm.TaskSpec) string { return pointer.Value(t.ContainerSpec).Image }
 
 // IsPinnedTo reports whether a task's image is a tag with a digest.
 func IsPinnedTo(t swarm.TaskSpec, tag string) bool {
@@ -148,9 +149,9 @@ func sameTag(a, b string) bool {
 // TakeImage gives a task the image of another one, and its platforms unless the task has its own.
 func TakeImage(t, from *swarm.TaskSpec) {
 	t.ContainerSpec.Image = imageOf(*from)
-	platforms := command.ValueOf(from.Placement).Platforms
-	if len(platforms) > 0 && len(command.ValueOf(t.Placement).Platforms) == 0 {
-		t.Placement = new(command.ValueOf(t.Placement))
+	platforms := pointer.Value(from.Placement).Platforms
+	if len(platforms) > 0 && len(pointer.Value(t.Placement).Platforms) == 0 {
+		t.Placement = new(pointer.Value(t.Placement))
 		t.Placement.Platforms = platforms
 	}
 }

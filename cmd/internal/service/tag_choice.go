@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
@@ -44,7 +45,7 @@ func (u TagUser) String() string {
 	return "service " + u.Name
 }
 
-func (u TagUser) image() string { return imageOf(command.ValueOf(u.Has)) }
+func (u TagUser) image() string { return imageOf(pointer.Value(u.Has)) }
 
 // runs reports whether the service already has the image that a tag was resolved to.
 func (u TagUser) runs(t *Tag) bool {

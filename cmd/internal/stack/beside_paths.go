@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
 )
@@ -73,7 +73,7 @@ func shareData(a, b swarm.ServiceSpec) bool {
 func newData(s swarm.ServiceSpec) []string {
 	names := state.LocalVolumes(s.TaskTemplate.ContainerSpec)
 	for _, m := range state.PlainBinds(s.TaskTemplate.ContainerSpec) {
-		if command.ValueOf(m.BindOptions).CreateMountpoint {
+		if pointer.Value(m.BindOptions).CreateMountpoint {
 			names = append(names, m.Source)
 		}
 	}

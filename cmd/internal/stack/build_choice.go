@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
@@ -181,7 +182,7 @@ func hasImage(s swarm.Service, tag string) bool {
 	if s.Spec.Labels[compose.LabelImage] != tag {
 		return false
 	}
-	return fullName(imageOfSpec(s.Spec)) != fullName(tag) || command.ValueOf(s.ServiceStatus).RunningTasks > 0
+	return fullName(imageOfSpec(s.Spec)) != fullName(tag) || pointer.Value(s.ServiceStatus).RunningTasks > 0
 }
 
 // hasLostImage reports whether a deployed service has no running task, and an image that was built for it and that no
@@ -189,7 +190,7 @@ func hasImage(s swarm.Service, tag string) bool {
 func (c *buildChooser) hasLostImage(ctx context.Context, s swarm.Service) bool {
 	runs := imageOfSpec(s.Spec)
 	mayBeAdmins := c.o.deployer && !imagename.IsReserved(runs) // which a deployer cannot look for
-	if command.ValueOf(s.ServiceStatus).RunningTasks > 0 || mayBeAdmins {
+	if pointer.Value(s.ServiceStatus).RunningTasks > 0 || mayBeAdmins {
 		return false
 	}
 	found, err := c.node.DistributionInspect(ctx, runs, "")

@@ -11,8 +11,8 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
@@ -64,7 +64,7 @@ func (c *imageChoices) sourceOf(s *compose.Service) imageSource {
 		b = c.byName[fullName(s.Spec.Labels[compose.LabelImage])]
 	}
 
-	source := command.ValueOf(b).source
+	source := pointer.Value(b).source
 	if source == fromRegistry && s.PullPolicy == compose.PullNever {
 		return fromSwarm
 	}
@@ -74,7 +74,7 @@ func (c *imageChoices) sourceOf(s *compose.Service) imageSource {
 // builds reports whether the deploy runs the build section of a service, or would if it were not a dry run. s may be
 // nil.
 func (c *imageChoices) builds(s *compose.Service) bool {
-	return s != nil && command.ValueOf(c.byService[s.Key]).source == fromBuild
+	return s != nil && pointer.Value(c.byService[s.Key]).source == fromBuild
 }
 
 // neededBuilders returns the services with a build section whose images the chosen services need: for their tasks,
@@ -135,7 +135,7 @@ func builderOfName(stack *compose.Stack, name string) *compose.Service {
 }
 
 func imageOfSpec(spec swarm.ServiceSpec) string {
-	return command.ValueOf(spec.TaskTemplate.ContainerSpec).Image
+	return pointer.Value(spec.TaskTemplate.ContainerSpec).Image
 }
 
 // runsBuild reports whether a service has an image that a deploy has built.

@@ -9,9 +9,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -128,7 +128,7 @@ func (plan *stackPlan) replacedVersion(secret string) string {
 		return ""
 	}
 	for _, s := range plan.stack.Services {
-		for _, r := range command.ValueOf(plan.have.services[s.Spec.Name].Spec.TaskTemplate.ContainerSpec).Secrets {
+		for _, r := range pointer.Value(plan.have.services[s.Spec.Name].Spec.TaskTemplate.ContainerSpec).Secrets {
 			if r.SecretName != current && isVersionOf(r.SecretName, secret) {
 				return r.SecretID
 			}

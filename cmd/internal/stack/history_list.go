@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -124,7 +125,7 @@ func goneImages(ctx context.Context, node *client.Client, have *stackState,
 	g.SetLimit(8)
 	asked := map[string]bool{}
 	for _, s := range have.all {
-		asked[command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Image] = true
+		asked[pointer.Value(s.Spec.TaskTemplate.ContainerSpec).Image] = true
 	}
 	for _, d := range deploys {
 		for _, image := range slices.DeleteFunc(imagesOf(d), func(image string) bool { return asked[image] }) {

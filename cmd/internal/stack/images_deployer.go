@@ -14,8 +14,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
@@ -131,7 +131,7 @@ func (plan *stackPlan) checkPinned(ctx context.Context, s *compose.Service, key,
 	}
 	uses := func(spec *swarm.ServiceSpec) bool {
 		inHook := slices.ContainsFunc(state.PreStartHooks(spec), func(h state.Hook) bool { return h.Image == name })
-		return inHook || command.ValueOf(spec.TaskTemplate.ContainerSpec).Image == name
+		return inHook || pointer.Value(spec.TaskTemplate.ContainerSpec).Image == name
 	}
 	if slices.ContainsFunc(plan.have.sortedServices(), func(have swarm.Service) bool { return uses(&have.Spec) }) {
 		return nil

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
@@ -73,7 +73,7 @@ func (plan *stackPlan) hookImage(
 	if i := slices.IndexFunc(had, func(old string) bool { return isExactFormOf(old, name) }); i >= 0 {
 		present = had[i]
 	}
-	source := command.ValueOf(plan.o.byName[fullName(name)]).source
+	source := pointer.Value(plan.o.byName[fullName(name)]).source
 	resolves := plan.o.Resolve == ResolveAlways || (plan.o.Resolve == resolveChanged && present == "")
 	if source != fromBuild && (resolves || plan.o.deployer) {
 		if s.PullPolicy == compose.PullNever {
@@ -101,7 +101,7 @@ func (plan *stackPlan) imageOfOthers(name string) (chosen, deployed string) {
 			return imageOfSpec(s.Spec), imageOfSpec(plan.have.services[s.Spec.Name].Spec)
 		}
 	}
-	b := command.ValueOf(plan.o.byName[fullName(name)])
+	b := pointer.Value(plan.o.byName[fullName(name)])
 	return b.built, b.deployed
 }
 

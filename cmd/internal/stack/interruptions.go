@@ -10,8 +10,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
@@ -84,8 +84,8 @@ func (plan *stackPlan) whyInterrupted(ctx context.Context, spec, old *swarm.Serv
 	if target := plan.mergedTarget(ctx, spec, old); target != "" {
 		return "the files in " + target + " change, where tasks have written, too"
 	}
-	update := command.ValueOf(spec.UpdateConfig)
-	replicas := *cmp.Or(command.ValueOf(old.Mode.Replicated).Replicas, new(uint64(1)))
+	update := pointer.Value(spec.UpdateConfig)
+	replicas := *cmp.Or(pointer.Value(old.Mode.Replicated).Replicas, new(uint64(1)))
 	allAtOnce := spec.UpdateConfig != nil && (update.Parallelism == 0 || update.Parallelism >= replicas)
 	othersRun := state.ModeOf(spec.Mode) != state.ModeReplicated || (replicas > 1 && !allAtOnce)
 	switch {

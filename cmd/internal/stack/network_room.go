@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,7 +21,7 @@ import (
 func (plan *stackPlan) checkNetworkRoom(context.Context) error {
 	var errs []error
 	for _, n := range plan.stack.Networks {
-		ipam := command.ValueOf(n.Options.IPAM)
+		ipam := pointer.Value(n.Options.IPAM)
 		have, exists := plan.have.networks[n.Name]
 		if exists {
 			ipam = have.IPAM
@@ -50,7 +50,7 @@ func (plan *stackPlan) checkNetworkRoom(context.Context) error {
 
 // largerNetwork tells the user how to get more addresses. The subnet of an existing network cannot change.
 func largerNetwork(n compose.Network, exists bool) string {
-	_, ownSubnet := roomIn(command.ValueOf(n.Options.IPAM))
+	_, ownSubnet := roomIn(pointer.Value(n.Options.IPAM))
 	switch {
 	case n.External:
 		return "use another network, from `meshswarm network create --subnet SUBNET NAME`"

@@ -12,8 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -136,7 +136,7 @@ func (plan *stackPlan) checkLeftOver(context.Context) error {
 
 // mayRun reports whether a service keeps a task running with its image's own command, as a database server does.
 func mayRun(spec *swarm.ServiceSpec) bool {
-	replicas := command.ValueOf(spec.Mode.Replicated).Replicas
+	replicas := pointer.Value(spec.Mode.Replicated).Replicas
 	isScaledDown := replicas != nil && *replicas == 0
 	hasOwnCommand := len(spec.TaskTemplate.ContainerSpec.Command) > 0
 	return !isScaledDown && !hasOwnCommand && !state.ModeOf(spec.Mode).Job()

@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // omitSharedAliases takes from a deployer's services their short names in the networks that an admin has shared. The
@@ -55,7 +56,7 @@ func omitAliasesIn(n network.Summary, stack *compose.Stack, deployed []swarm.Ser
 			continue
 		}
 		isGiven := slices.ContainsFunc(deployed, func(have swarm.Service) bool {
-			return slices.Contains(command.ValueOf(attachmentTo(&have.Spec, n.ID)).Aliases, s.Key)
+			return slices.Contains(pointer.Value(attachmentTo(&have.Spec, n.ID)).Aliases, s.Key)
 		})
 		isNeeded := slices.ContainsFunc(stack.Services, func(other compose.Service) bool {
 			return other.Key != s.Key && attachmentTo(&other.Spec, n.Name) != nil && !meetInOwnNetwork(stack, s, &other)

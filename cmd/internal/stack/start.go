@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -196,7 +197,7 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 
 // lacksFailedReplica reports whether a service wants fewer tasks than it has replicas, because one has failed for good.
 func lacksFailedReplica(s *swarm.Service, tasks []swarm.Task, wanted int) bool {
-	replicas := command.ValueOf(command.ValueOf(s.Spec.Mode.Replicated).Replicas)
+	replicas := pointer.Value(pointer.Value(s.Spec.Mode.Replicated).Replicas)
 	return wanted < int(replicas) && slices.ContainsFunc(tasks, func(t swarm.Task) bool {
 		isReplaced := slices.ContainsFunc(tasks, func(o swarm.Task) bool {
 			return o.Slot == t.Slot && o.CreatedAt.After(t.CreatedAt)
@@ -217,6 +218,6 @@ func (w *startWatch) isStable(s *swarm.Service, t swarm.Task, now time.Time) boo
 	if _, seen := w.runningSince[t.ID]; !seen {
 		w.runningSince[t.ID] = now
 	}
-	monitor := cmp.Or(command.ValueOf(s.Spec.UpdateConfig).Monitor, state.DefaultMonitor)
+	monitor := cmp.Or(pointer.Value(s.Spec.UpdateConfig).Monitor, state.DefaultMonitor)
 	return w.earlier[t.ID] || now.Sub(w.runningSince[t.ID]) >= min(monitor, state.DefaultMonitor)
 }

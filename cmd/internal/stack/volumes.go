@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/internal/spelling"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -92,10 +92,10 @@ func volumeDrift(have *volume.Volume, want volume.CreateOptions) string {
 		{"labels", withLabel(have.Labels, compose.LabelStack, ""), withLabel(want.Labels, compose.LabelStack, "")},
 		{"group", a.Group, b.Group},
 		{"access_mode", a.AccessMode, b.AccessMode},
-		{"capacity_range", command.ValueOf(a.CapacityRange), command.ValueOf(b.CapacityRange)},
+		{"capacity_range", pointer.Value(a.CapacityRange), pointer.Value(b.CapacityRange)},
 		{"secrets", a.Secrets, b.Secrets},
-		{"accessibility_requirements", command.ValueOf(a.AccessibilityRequirements),
-			command.ValueOf(b.AccessibilityRequirements)},
+		{"accessibility_requirements", pointer.Value(a.AccessibilityRequirements),
+			pointer.Value(b.AccessibilityRequirements)},
 	} {
 		if jsonOf(f.have) != jsonOf(f.now) {
 			differs = append(differs, f.key)
@@ -127,10 +127,10 @@ func (plan *stackPlan) externalVolumes(ctx context.Context) error {
 	declared := map[string]bool{}
 	for _, s := range plan.stack.Services {
 		local := state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)
-		for _, m := range command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Mounts {
+		for _, m := range pointer.Value(s.Spec.TaskTemplate.ContainerSpec).Mounts {
 			switch {
 			case !slices.Contains(local, m.Source) || strings.Contains(m.Source, "{{"):
-			case command.ValueOf(m.VolumeOptions).Labels[state.LabelStack] != "":
+			case pointer.Value(m.VolumeOptions).Labels[state.LabelStack] != "":
 				declared[m.Source] = true
 			default:
 				external = append(external, m.Source)

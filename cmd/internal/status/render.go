@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // statusLoad is what a node or service uses: processors, and bytes of memory.
@@ -85,7 +86,7 @@ func statusServices(services []swarm.Service, tasks []swarm.Task, stats api.Stat
 	}
 	out := []statusService{}
 	for _, s := range services {
-		r, count := service.NewRow(s), command.ValueOf(s.ServiceStatus)
+		r, count := service.NewRow(s), pointer.Value(s.ServiceStatus)
 		out = append(out, statusService{ID: s.ID, Name: r.Name(), Mode: r.Mode(), Replicas: r.Replicas(),
 			Image: r.Image(), Ports: r.Ports(), Running: count.RunningTasks, Desired: count.DesiredTasks,
 			Load: measured[s.ID], images: health.RunningImages(&s, tasks)})

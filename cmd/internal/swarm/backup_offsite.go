@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -126,9 +127,9 @@ func setBackups(ctx context.Context, node *client.Client, s api.BackupSetting) (
 	outcome, err := api.New(node).KeepBackups(ctx, s)
 	switch {
 	case err != nil, outcome.Unchanged:
-	case command.ValueOf(s.Volumes) && !outcome.Volumes:
+	case pointer.Value(s.Volumes) && !outcome.Volumes:
 		err = fmt.Errorf("the backups have no volumes: %w", api.ErrOldSwarm)
-	case command.ValueOf(s.Images) && !outcome.Images:
+	case pointer.Value(s.Images) && !outcome.Images:
 		err = fmt.Errorf("the backups have no images: %w", api.ErrOldSwarm)
 	}
 	return outcome, err

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/sitespec"
@@ -241,7 +242,7 @@ func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
 
 // deployers returns the users who have a scope.
 func deployers(v state.View) (users []state.User) {
-	for _, p := range valueOf(v.Access()).Users {
+	for _, p := range pointer.Value(v.Access()).Users {
 		if p.Scope != nil {
 			users = append(users, p)
 		}
@@ -250,11 +251,3 @@ func deployers(v state.View) (users []state.User) {
 }
 
 func stackOf(s *swarm.ServiceSpec) string { return s.Labels[state.LabelStack] }
-
-// valueOf returns what a pointer points to, or the zero value.
-func valueOf[T any](p *T) (v T) {
-	if p != nil {
-		v = *p
-	}
-	return v
-}

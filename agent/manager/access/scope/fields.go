@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // The fields of a service's spec. The paths of its container begin with "Container".
@@ -132,7 +134,7 @@ func fieldUses(s *swarm.ServiceSpec) (uses []use) {
 		name := path[strings.LastIndexByte(path, '.')+1:]
 		uses = append(uses, privilege(adminFields[path], "", "the setting "+name, []any{path, value}))
 	})
-	driver := valueOf(s.TaskTemplate.LogDriver)
+	driver := pointer.Value(s.TaskTemplate.LogDriver)
 	if !slices.Contains(freeLogDrivers, driver.Name) {
 		return append(uses, privilege("logging", "", "the log driver "+driver.Name, driver))
 	}
@@ -164,18 +166,18 @@ func kernelUses(c *swarm.ContainerSpec) (uses []use) {
 		}
 	}
 	for _, limit := range c.Ulimits {
-		if name := valueOf(limit).Name; !slices.Contains(freeUlimits, name) {
+		if name := pointer.Value(limit).Name; !slices.Contains(freeUlimits, name) {
 			uses = append(uses, privilege("ulimits", name, "the ulimit "+name, limit))
 		}
 	}
 	if c.OomScoreAdj < 0 {
 		uses = append(uses, privilege("oom_score_adj", "", "a negative OOM score", c.OomScoreAdj))
 	}
-	p := valueOf(c.Privileges)
-	if mode := valueOf(p.Seccomp).Mode; mode != "" && mode != swarm.SeccompModeDefault {
+	p := pointer.Value(c.Privileges)
+	if mode := pointer.Value(p.Seccomp).Mode; mode != "" && mode != swarm.SeccompModeDefault {
 		uses = append(uses, privilege("security_opt", "seccomp", "the seccomp mode "+string(mode), nil))
 	}
-	if mode := valueOf(p.AppArmor).Mode; mode != "" && mode != swarm.AppArmorModeDefault {
+	if mode := pointer.Value(p.AppArmor).Mode; mode != "" && mode != swarm.AppArmorModeDefault {
 		uses = append(uses, privilege("security_opt", "apparmor", "the AppArmor mode "+string(mode), nil))
 	}
 	return uses

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
@@ -89,7 +90,8 @@ func labelUses(s *swarm.ServiceSpec) (uses []use) {
 		uses = append(uses, use{key: "deploy.labels", item: state.LabelBesidePaths, what: "the node's path " + path,
 			why: needsAdmin, id: identity(state.LabelBesidePaths, path), shared: true})
 	}
-	return append(uses, innerLabelUses("labels", valueOf(s.TaskTemplate.ContainerSpec).Labels, containerLabels, s)...)
+	container := pointer.Value(s.TaskTemplate.ContainerSpec)
+	return append(uses, innerLabelUses("labels", container.Labels, containerLabels, s)...)
 }
 
 // innerLabelUses checks the labels of a service's container or volume, which must not claim another stack.

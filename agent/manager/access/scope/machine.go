@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
 )
@@ -13,7 +14,7 @@ import (
 // machineUses returns the extra hosts and the entries of an egress list that plainly name a node's machine. Other
 // entries are free, because they open no machine until an admin has deployed them (state.MachineRule).
 func (c *Checker) machineUses(s *swarm.ServiceSpec) (uses []use) {
-	for _, address := range egress.HostAddresses(valueOf(s.TaskTemplate.ContainerSpec).Hosts) {
+	for _, address := range egress.HostAddresses(pointer.Value(s.TaskTemplate.ContainerSpec).Hosts) {
 		if address == egress.HostGateway || c.isNode(address) {
 			uses = append(uses, privilege("extra_hosts", "", "access to the node's machine at "+address, nil))
 		}
@@ -51,7 +52,8 @@ func ApprovedHosts(v state.View, stack string, hosts []string) []string {
 			if s.PendingDelete || stackOf(&s.Spec) != stack {
 				return false
 			}
-			has := slices.Contains(egress.HostAddresses(valueOf(s.Spec.TaskTemplate.ContainerSpec).Hosts), address)
+			hosts := pointer.Value(s.Spec.TaskTemplate.ContainerSpec).Hosts
+			has := slices.Contains(egress.HostAddresses(hosts), address)
 			isApproved := slices.Contains(s.Machine.Approved, egress.HostEntry(address))
 			return has && (isApproved || s.Machine.ClosedFrom == 0)
 		})

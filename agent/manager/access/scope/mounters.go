@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -37,8 +38,8 @@ func (m Mounters) Of(volume state.Volume) (specs []*swarm.ServiceSpec) {
 
 // IsExternal reports whether a service mounts a volume by its name without declaring it as one of its stack's.
 func IsExternal(s *swarm.ServiceSpec, volume string) bool {
-	return slices.ContainsFunc(valueOf(s.TaskTemplate.ContainerSpec).Mounts, func(m mount.Mount) bool {
-		isDeclared := valueOf(m.VolumeOptions).Labels[state.LabelStack] != ""
+	return slices.ContainsFunc(pointer.Value(s.TaskTemplate.ContainerSpec).Mounts, func(m mount.Mount) bool {
+		isDeclared := pointer.Value(m.VolumeOptions).Labels[state.LabelStack] != ""
 		return m.Type == mount.TypeVolume && m.Source == volume && !isDeclared
 	})
 }

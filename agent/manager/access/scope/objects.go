@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -110,13 +111,13 @@ func (c *Checker) Network(n *swarm.NetworkSpec) []api.Denial {
 	} else if c.v.NetworkByName(n.Name) != nil || c.others.has(d.kind, n.Name) {
 		d.add("name", "", "the name "+taken)
 	}
-	for _, name := range slices.Sorted(maps.Keys(valueOf(n.DriverConfiguration).Options)) {
+	for _, name := range slices.Sorted(maps.Keys(pointer.Value(n.DriverConfiguration).Options)) {
 		if !slices.Contains(freeNetworkOptions, name) {
 			d.add("driver_opts", name, "the option "+reason.Clip(name, 200)+" "+needsAdmin)
 		}
 	}
 	// A subnet could use up the swarm's pool, or hide the machines of a real network.
-	if ipam := valueOf(n.IPAMOptions); len(ipam.Configs)+len(ipam.Driver.Options) > 0 {
+	if ipam := pointer.Value(n.IPAMOptions); len(ipam.Configs)+len(ipam.Driver.Options) > 0 {
 		d.add("ipam", "", "a subnet of your own choice "+needsAdmin+": leave it out, and the swarm chooses one")
 	}
 	if n.Ingress || n.ConfigFrom != nil {
@@ -148,7 +149,7 @@ func (c *Checker) Config(s *swarm.ConfigSpec, old *state.Config) []api.Denial {
 
 // checkContent checks the name and labels of a secret or config. old is nil for a new one.
 func (c *Checker) checkContent(kind state.Kind, a swarm.Annotations, old *swarm.Annotations) *denials {
-	d, current := &denials{kind: kind, name: a.Name}, valueOf(old).Labels
+	d, current := &denials{kind: kind, name: a.Name}, pointer.Value(old).Labels
 	c.planned[refer(kind, a.Name)] = true // services that are checked later may refer to it
 	if !c.checkLabels(d, a.Labels, current, contentLabels) {
 		return d
@@ -201,7 +202,7 @@ func swarmSecrets(v state.View) []string {
 	names := []string{acme.BindingSecret, v.DNSProvider().Secret}
 	for _, volume := range v.ClusterVolumes() {
 		for _, s := range volume.Spec.Secrets {
-			names = append(names, s.Secret, valueOf(v.VolumeSecret(s.Secret)).Spec.Name)
+			names = append(names, s.Secret, pointer.Value(v.VolumeSecret(s.Secret)).Spec.Name)
 		}
 	}
 	return names

@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -74,7 +75,7 @@ func (c *Checker) Claims(specs ...*swarm.ServiceSpec) (claims []state.Owner) {
 	for _, s := range specs {
 		stack := stackOf(s)
 		claims = append(claims, state.Owner{Kind: state.KindService, Name: s.Name, Stack: stack})
-		for _, m := range valueOf(s.TaskTemplate.ContainerSpec).Mounts {
+		for _, m := range pointer.Value(s.TaskTemplate.ContainerSpec).Mounts {
 			if isPlain(m) && m.Source != "" && c.checkVolume(m.Source, stack) == "" {
 				claims = append(claims, state.Owner{Kind: state.KindVolume, Name: m.Source, Stack: stack})
 			}
@@ -163,8 +164,8 @@ func checkAdoption(v state.View, owners []state.Owner, s *swarm.ServiceSpec) err
 
 // declares reports whether a service mounts a volume as one of its own stack, with the name that Compose derives.
 func declares(s *swarm.ServiceSpec, volume string) bool {
-	for _, m := range valueOf(s.TaskTemplate.ContainerSpec).Mounts {
-		isDeclared := valueOf(m.VolumeOptions).Labels[state.LabelStack] != "" && hasPrefix(volume, stackOf(s))
+	for _, m := range pointer.Value(s.TaskTemplate.ContainerSpec).Mounts {
+		isDeclared := pointer.Value(m.VolumeOptions).Labels[state.LabelStack] != "" && hasPrefix(volume, stackOf(s))
 		isNamed := m.Source == volume || (isTemplate(m.Source) && expansions(m.Source, s.Name).MatchString(volume))
 		if isDeclared && isNamed {
 			return true

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
@@ -44,7 +45,7 @@ func referencesOf(v state.View, specs ...*swarm.ServiceSpec) *references {
 			}
 		}
 		r.addContainer(v, s)
-		r.addPorts(valueOf(s.EndpointSpec).Ports)
+		r.addPorts(pointer.Value(s.EndpointSpec).Ports)
 		r.add(state.KindSecret, s.Labels[state.LabelVolumeOffSite])
 		for _, site := range state.SitesOf(s.Labels) {
 			r.add(kindHost, site.Host)
@@ -78,7 +79,7 @@ func (r *references) addContainer(v state.View, s *swarm.ServiceSpec) {
 			r.add(ref.kind, ref.object.Annotations().Name)
 		}
 	}
-	for _, m := range valueOf(s.TaskTemplate.ContainerSpec).Mounts {
+	for _, m := range pointer.Value(s.TaskTemplate.ContainerSpec).Mounts {
 		switch {
 		case m.Type != mount.TypeVolume:
 		case isTemplate(m.Source):
@@ -175,12 +176,12 @@ func (r contentRef) isMisnamed() bool {
 }
 
 func contentsOf(v state.View, s *swarm.ServiceSpec) (all []contentRef) {
-	c := valueOf(s.TaskTemplate.ContainerSpec)
+	c := pointer.Value(s.TaskTemplate.ContainerSpec)
 	for _, r := range c.Secrets {
-		all = append(all, findContent(v, state.KindSecret, valueOf(r).SecretID, valueOf(r).SecretName))
+		all = append(all, findContent(v, state.KindSecret, pointer.Value(r).SecretID, pointer.Value(r).SecretName))
 	}
 	for _, r := range c.Configs {
-		all = append(all, findContent(v, state.KindConfig, valueOf(r).ConfigID, valueOf(r).ConfigName))
+		all = append(all, findContent(v, state.KindConfig, pointer.Value(r).ConfigID, pointer.Value(r).ConfigName))
 	}
 	return all
 }

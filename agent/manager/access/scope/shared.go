@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -119,11 +120,11 @@ const defaultControlPort = 2377
 const maxDeniedPorts = 16
 
 func (c *Checker) portUses(s *swarm.ServiceSpec) (uses []use) {
-	if len(valueOf(s.EndpointSpec).Ports) == 0 {
+	if len(pointer.Value(s.EndpointSpec).Ports) == 0 {
 		return nil
 	}
 	ofSwarm := c.swarmPorts()
-	for _, p := range valueOf(s.EndpointSpec).Ports {
+	for _, p := range pointer.Value(s.EndpointSpec).Ports {
 		name, number := state.PortName(p), strconv.Itoa(int(p.PublishedPort))
 		u := use{key: "ports", item: number, what: "the port " + name, id: identity(kindPort, name), shared: true}
 		switch {
@@ -143,7 +144,7 @@ func (c *Checker) swarmPorts() map[uint16]bool {
 	cluster, web := c.v.Cluster(), c.v.WebSettings()
 	metrics, _ := state.MetricsAddr(cluster.Spec.Labels[state.LabelMetrics], netip.IPv4Unspecified())
 	ports := map[uint16]bool{
-		defaultControlPort: true, cluster.DataPathPort: true, valueOf(cluster.Access).Port: true,
+		defaultControlPort: true, cluster.DataPathPort: true, pointer.Value(cluster.Access).Port: true,
 		metrics.Port(): true, web.HTTPPort: true, web.HTTPSPort: true,
 	}
 	for _, n := range c.v.Nodes() {

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/devices"
 	"github.com/meshswarm/meshswarm/state/portrange"
@@ -56,7 +57,7 @@ func View(v state.View, scope *state.Scope) state.View {
 func selectStacks(v state.View, scope *state.Scope) *selection {
 	s := &selection{v: v, scope: scope, services: map[string]bool{}, volumes: map[string]bool{},
 		used: map[string]bool{}, hosts: map[string]bool{}, paths: map[string]bool{}, images: map[string]bool{}}
-	for _, o := range valueOf(v.Cluster()).Owners {
+	for _, o := range pointer.Value(v.Cluster()).Owners {
 		if o.Kind == state.KindVolume && scope.HasStack(o.Stack) {
 			s.volumes[o.Name] = true
 		}
@@ -84,7 +85,7 @@ func selectStacks(v state.View, scope *state.Scope) *selection {
 
 func (s *selection) noteUses(spec *swarm.ServiceSpec) {
 	s.services[spec.Name] = true
-	s.images[valueOf(spec.TaskTemplate.ContainerSpec).Image] = true
+	s.images[pointer.Value(spec.TaskTemplate.ContainerSpec).Image] = true
 	for _, a := range spec.TaskTemplate.Networks {
 		s.used[a.Target] = true
 	}
@@ -103,7 +104,7 @@ func (s *selection) noteUses(spec *swarm.ServiceSpec) {
 	for _, d := range slices.Concat(devices.In(spec.Labels), devices.Of(&spec.TaskTemplate)) {
 		s.paths[d.Question()] = true
 	}
-	for _, m := range valueOf(spec.TaskTemplate.ContainerSpec).Mounts {
+	for _, m := range pointer.Value(spec.TaskTemplate.ContainerSpec).Mounts {
 		switch m.Type {
 		case mount.TypeVolume:
 			s.volumes[m.Source] = true

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -24,7 +25,7 @@ func (c *Checker) mountUses(s *swarm.ServiceSpec) (uses []use) {
 			uses = append(uses, tmpfsUses(m)...)
 		case mount.TypeVolume:
 			uses = append(uses, c.volumeUse(m, s), c.singleFileUse(m))
-			for _, u := range innerLabelUses(volumesKey, valueOf(m.VolumeOptions).Labels, volumeLabels, s) {
+			for _, u := range innerLabelUses(volumesKey, pointer.Value(m.VolumeOptions).Labels, volumeLabels, s) {
 				u.item = m.Target
 				uses = append(uses, u)
 			}
@@ -38,7 +39,7 @@ func (c *Checker) mountUses(s *swarm.ServiceSpec) (uses []use) {
 }
 
 func tmpfsUses(m mount.Mount) (uses []use) {
-	for _, option := range valueOf(m.TmpfsOptions).Options {
+	for _, option := range pointer.Value(m.TmpfsOptions).Options {
 		if len(option) > 0 && !freeTmpfsOption.MatchString(option[0]) {
 			uses = append(uses, privilege("tmpfs", m.Target, "the tmpfs option "+option[0], option))
 		}
@@ -55,7 +56,7 @@ func bindUse(m mount.Mount, s *swarm.ServiceSpec) use {
 		if slices.Contains(api.TimeZoneFiles, m.Source) && !m.ReadOnly {
 			u.why += ": add :ro"
 		}
-	case valueOf(m.BindOptions).CreateMountpoint:
+	case pointer.Value(m.BindOptions).CreateMountpoint:
 		u.why, u.leadsOut = u.why+" if nodes may create it: set bind.create_host_path to false", false
 	default:
 		return use{}
@@ -66,9 +67,9 @@ func bindUse(m mount.Mount, s *swarm.ServiceSpec) use {
 // mountPrivilege returns the use of a mount that needs an admin. A deployer may keep it only with the same source,
 // target and options.
 func mountPrivilege(m mount.Mount, s *swarm.ServiceSpec, what string) use {
-	bind, volume := valueOf(m.BindOptions), valueOf(m.VolumeOptions)
+	bind, volume := pointer.Value(m.BindOptions), pointer.Value(m.VolumeOptions)
 	bind.CreateMountpoint = false // it depends on the machine that deploys
-	driver := valueOf(volume.DriverConfig)
+	driver := pointer.Value(volume.DriverConfig)
 	inputs := m.Source + m.Target
 	for _, value := range driver.Options {
 		inputs += value
@@ -82,7 +83,7 @@ func projectUse(m mount.Mount) []any { return []any{state.ProjectPath(m), state.
 
 // isPlain reports whether a mount has an ordinary volume on a node's own disk, under a fixed name or none.
 func isPlain(m mount.Mount) bool {
-	driver := valueOf(valueOf(m.VolumeOptions).DriverConfig)
+	driver := pointer.Value(pointer.Value(m.VolumeOptions).DriverConfig)
 	isLocal := driver.Name == "" || driver.Name == "local"
 	onOwnDisk := isLocal && len(driver.Options) == 0
 	return m.Type == mount.TypeVolume && onOwnDisk && !isTemplate(m.Source)
@@ -98,7 +99,7 @@ func (c *Checker) volumeUse(m mount.Mount, s *swarm.ServiceSpec) use {
 		return use{}
 	}
 	u := use{key: volumesKey, item: m.Target, what: "the volume " + m.Source, why: c.checkVolume(m.Source, stackOf(s)),
-		id:     identity(state.KindVolume, m.Source, m.ReadOnly, valueOf(m.VolumeOptions).Subpath, projectUse(m)),
+		id:     identity(state.KindVolume, m.Source, m.ReadOnly, pointer.Value(m.VolumeOptions).Subpath, projectUse(m)),
 		shared: true}
 	u.leadsOut = u.why != "" && c.isOthersVolume(m.Source)
 	return u

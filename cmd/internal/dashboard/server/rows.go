@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api/health"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -141,7 +142,7 @@ func (o *objects) tables(old map[string]bool) snapshot {
 func nodeName(n *swarm.Node) string { return cmp.Or(n.Description.Hostname, n.ID) }
 
 func newNodeRow(n *swarm.Node) nodeRow {
-	d, manager := &n.Description, valueOf(n.ManagerStatus)
+	d, manager := &n.Description, pointer.Value(n.ManagerStatus)
 	return nodeRow{
 		ID: n.ID, Name: nodeName(n), Role: string(n.Spec.Role), State: string(n.Status.State),
 		Availability: string(n.Spec.Availability), Message: n.Status.Message, Addr: n.Status.Addr,
@@ -152,14 +153,14 @@ func newNodeRow(n *swarm.Node) nodeRow {
 }
 
 func newServiceRow(s *swarm.Service) serviceRow {
-	task, status := &s.Spec.TaskTemplate, valueOf(s.ServiceStatus)
-	container := valueOf(task.ContainerSpec)
+	task, status := &s.Spec.TaskTemplate, pointer.Value(s.ServiceStatus)
+	container := pointer.Value(task.ContainerSpec)
 	row := serviceRow{
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[stackLabel], Image: container.Image, TTY: container.TTY,
 		Running: status.RunningTasks, Desired: status.DesiredTasks, Completed: status.CompletedTasks,
 		Updated: millis(s.UpdatedAt), Update: s.UpdateStatus, Parallelism: 1, CanRollBack: s.PreviousSpec != nil,
-		PreviousImage: valueOf(valueOf(s.PreviousSpec).TaskTemplate.ContainerSpec).Image,
-		MemoryLimit:   valueOf(valueOf(task.Resources).Limits).MemoryBytes,
+		PreviousImage: pointer.Value(pointer.Value(s.PreviousSpec).TaskTemplate.ContainerSpec).Image,
+		MemoryLimit:   pointer.Value(pointer.Value(task.Resources).Limits).MemoryBytes,
 		Labels:        reason.Labeled(s.Spec.Labels), StackState: s.Spec.Labels[state.LabelStackState],
 	}
 	if u := s.Spec.UpdateConfig; u != nil {
@@ -176,7 +177,7 @@ func newServiceRow(s *swarm.Service) serviceRow {
 	case mode.ReplicatedJob != nil:
 		row.Mode = "replicated-job"
 	default:
-		row.Mode, row.Replicas = "replicated", valueOf(mode.Replicated).Replicas
+		row.Mode, row.Replicas = "replicated", pointer.Value(mode.Replicated).Replicas
 	}
 	for _, p := range portrange.Fold(s.Endpoint.Ports) {
 		row.Ports = append(row.Ports, fmt.Sprintf("%s→%s/%s", p.Published(), p.Targets(), p.First.Protocol))
@@ -193,20 +194,13 @@ func newServiceRow(s *swarm.Service) serviceRow {
 		}
 	}
 	for _, ref := range container.Secrets {
-		row.Secrets = append(row.Secrets, valueOf(ref).SecretID)
+		row.Secrets = append(row.Secrets, pointer.Value(ref).SecretID)
 	}
 	for _, ref := range container.Configs {
-		row.Configs = append(row.Configs, valueOf(ref).ConfigID)
+		row.Configs = append(row.Configs, pointer.Value(ref).ConfigID)
 	}
 	return row
 }
 
 // millis returns a time in milliseconds since 1970, and 0 for the zero time.
 func millis(t time.Time) int64 { return max(0, t.UnixMilli()) }
-
-func valueOf[T any](p *T) (value T) {
-	if p != nil {
-		value = *p
-	}
-	return value
-}
