@@ -14,6 +14,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // OffSite is a directory or an S3 bucket with the encrypted repositories of any number of sets.
@@ -35,7 +37,7 @@ const readOnlyLine = "\nread-only"
 // ReadOnly marks the file that describes an off-site store, so that every change to the store fails with ErrReadOnly.
 func ReadOnly(file []byte) []byte { return append(slices.Clip(file), readOnlyLine...) }
 
-// ReadOffSite is ParseOffSite for the file at a path, whose content it also returns.
+// ReadOffSite is ParseOffSite for the file at a path, whose text it also returns, in UTF-8.
 func ReadOffSite(path string) (_ *OffSite, file []byte, _ error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -45,6 +47,10 @@ func ReadOffSite(path string) (_ *OffSite, file []byte, _ error) {
 	if file, err = io.ReadAll(io.LimitReader(f, 64<<10)); err != nil {
 		return nil, nil, err
 	}
+	if file, err = textfile.Decode(file); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+
 	o, err := ParseOffSite(file)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 var offSiteSettings = []string{"key", "directory", "endpoint", "bucket", "prefix", "region", "access-key-id",
@@ -30,8 +32,13 @@ var (
 // parseSettings reads a store's file like an env file. It expands neither variables nor escapes, because credentials
 // may contain $ and \. An empty value counts as absent.
 func parseSettings(file []byte) (map[string]string, error) {
+	text, err := textfile.Decode(file)
+	if err != nil {
+		return nil, err
+	}
+
 	set := map[string]string{}
-	for i, line := range strings.Split(strings.TrimPrefix(string(file), "\ufeff"), "\n") {
+	for i, line := range strings.Split(string(text), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue

@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // Machine is the machine on which a command runs. The zero value is a node of the swarm.
@@ -64,7 +66,7 @@ func (m Machine) NoteText(data []byte) string {
 	case crlf && bytes.HasPrefix(first, []byte("#!")):
 		return "it is a script with Windows line endings (CRLF), which Linux cannot run: save it with LF"
 	case m.System != "windows":
-	case bytes.HasPrefix(data, bomLittle) || bytes.HasPrefix(data, bomUTF8):
+	case textfile.HasMark(data):
 		return "it begins with a byte order mark, which containers will also see: save it as UTF-8 without one"
 	case crlf && utf8.Valid(data):
 		return "it has Windows line endings (CRLF), which containers will also see: save it with LF unless you " +

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -96,10 +97,14 @@ const bcryptLength = 60
 // bcrypt, because every node gets the hashes. The error has nothing of the content.
 func ParseUsers(data []byte) (map[string]string, error) {
 	const hint = "write a line for each user with `htpasswd -nB USER` (bcrypt, with a cost up to 14)"
+	text, err := textfile.DecodeJoined(data)
+	if err != nil {
+		return nil, err
+	}
+
 	users := map[string]string{}
-	for i, line := range strings.Split(string(data), "\n") {
-		// A byte order mark would become part of a name. Files that were joined have one each.
-		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
+	for i, line := range strings.Split(string(text), "\n") {
+		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue
 		}

@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // File is what a user needs to reach a swarm. On disk it is an exported docker context for the first manager, so
@@ -84,12 +86,15 @@ func (f *File) Encode() ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// ReadFile reads what Encode has returned, even if an editor or git has changed its line endings to CRLF. The error is
-// ErrFile if it is something else.
+// ReadFile reads what Encode has returned, even if a shell or git has changed its encoding or its line endings. The
+// error is ErrFile if it is something else.
 func ReadFile(r io.Reader) (*File, error) {
 	content, err := io.ReadAll(io.LimitReader(r, maxFile))
 	if err != nil {
 		return nil, ErrFile
+	}
+	if content, err = textfile.Decode(content); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrFile, err)
 	}
 
 	if f, err := parseFile(content); err == nil {

@@ -1,6 +1,7 @@
 package listen
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // TCP is an additional address for the API. It serves only clients with a certificate of the CA in Certs.
@@ -52,17 +54,35 @@ func (t TCP) await(ctx context.Context, s *handover.Sockets, log *slog.Logger) (
 	}
 }
 
+// readPEM returns the text of a file in Certs.
+func (t TCP) readPEM(name string) ([]byte, error) {
+	path := filepath.Join(t.Certs, name)
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+
+	text, err := textfile.DecodeJoined(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return text, nil
+}
+
 // tlsConfig reads the certificates. Without a CA for clients, nothing is served.
 func (t TCP) tlsConfig() (*tls.Config, error) {
 	if t.Certs == "" {
 		return nil, errors.New("the API is served over TCP only to clients with certificates: name a directory with " +
 			"ca.pem, cert.pem and key.pem with --api-certs")
 	}
-	cert, err := tls.LoadX509KeyPair(filepath.Join(t.Certs, "cert.pem"), filepath.Join(t.Certs, "key.pem"))
+	chain, chainErr := t.readPEM("cert.pem")
+	key, keyErr := t.readPEM("key.pem")
+	cert, pairErr := tls.X509KeyPair(chain, key)
+	err := cmp.Or(chainErr, keyErr, pairErr)
 	if err != nil {
 		return nil, fmt.Errorf("read the API's certificate: %w", err)
 	}
-	authority, err := os.ReadFile(filepath.Join(t.Certs, "ca.pem"))
+	authority, err := t.readPEM("ca.pem")
 	if err != nil {
 		return nil, fmt.Errorf("read the authority of the API's clients: %w", err)
 	}

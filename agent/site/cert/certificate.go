@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/sitespec"
@@ -82,8 +83,11 @@ func installOwn(c *state.Certificate, v state.View, site sitespec.Site, now time
 		case s.Spec.Driver != nil:
 			return reason.Errorf("secret %s has a driver, which only tasks can read", name)
 		default:
-			// A byte order mark would hide the block that follows it.
-			data[i] = bytes.ReplaceAll(s.Spec.Data, []byte("\ufeff"), nil)
+			text, err := textfile.DecodeJoined(s.Spec.Data)
+			if err != nil {
+				return reason.Errorf("secret %s is not in PEM: %s", name, err.Error())
+			}
+			data[i] = text
 		}
 	}
 	_, err := install(c, state.SourceSecret, data[0], data[1], now)

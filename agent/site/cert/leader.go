@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
@@ -187,7 +188,9 @@ func settingsOf(v state.View, loopback bool) (s settings) {
 	s.private = loopback && labels[state.LabelACMEDirectory] == ""
 	secretID := ""
 	if secret := v.SecretByName(s.BindingSecret); secret != nil {
-		s.bindingKey, secretID = strings.TrimSpace(string(secret.Spec.Data)), secret.ID
+		key, _ := textfile.Decode(secret.Spec.Data) // what is no text is refused as a key
+		s.bindingKey = strings.TrimSpace(string(key))
+		secretID = secret.ID
 	}
 	sum := func(values ...any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendln(nil, values...))) }
 	ports := v.WebSettings()

@@ -14,6 +14,7 @@ import (
 	"github.com/libdns/libdns"
 	"github.com/miekg/dns"
 
+	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -88,9 +89,13 @@ func Open(v state.View) (*Provider, error) {
 
 // New returns a provider, given the content of its secret. It does no IO.
 func New(setting state.DNSProvider, secret []byte) (*Provider, error) {
+	secret, err := textfile.Decode(secret)
+	if err != nil {
+		return nil, fmt.Errorf("secret %s: %w", setting.Secret, err)
+	}
+
 	p := &Provider{}
-	text := string(bytes.TrimSpace(bytes.TrimPrefix(secret, []byte("\ufeff"))))
-	var err error
+	text := string(bytes.TrimSpace(secret))
 	if setting.API != "" {
 		p.backend, err = newCloudflare(p, setting.API, text)
 	} else {

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/term"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // Confirm asks the user, and treats every answer but yes as a no. If there is no input it fails, because a script that
@@ -123,6 +124,9 @@ func ReadToken(token, path string, stdin io.Reader) (string, error) {
 		stdin = f
 	}
 	text, err := io.ReadAll(io.LimitReader(stdin, maxToken))
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
 	if err != nil {
 		return "", fmt.Errorf("read join token: %w", err)
 	}

@@ -24,6 +24,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // Limits of the built-in engine. The limits of the context apply to all contexts of a build together.
@@ -86,11 +87,11 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 		inside, _ := filepath.Rel(dir, file)
 		c.dockerfile = cmp.Or(filepath.ToSlash(inside), filepath.Base(file))
 	}
-	if err == nil && (bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff"))) {
-		err = fmt.Errorf("%s is in UTF-16: save it in UTF-8", file)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("read the Dockerfile: %w", err)
+	}
+	if err := textfile.CheckUTF8(text); err != nil {
+		return nil, fmt.Errorf("%s: %w", cmp.Or(file, "the Dockerfile"), err)
 	}
 	c.text = text
 	if hasCRLFHeredoc(text) {
@@ -185,10 +186,12 @@ func ignored(dir, dockerfile string) (*patternmatcher.PatternMatcher, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	patterns, err := ignorefile.ReadAll(bytes.NewReader(text))
-	if bytes.IndexByte(text, 0) >= 0 { // PowerShell writes UTF-16, which would exclude nothing
-		err = errors.New("it is not in UTF-8")
+	// The builder reads the file again, and Docker's would exclude nothing by one in UTF-16.
+	if err := textfile.CheckUTF8(text); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+
+	patterns, err := ignorefile.ReadAll(bytes.NewReader(text))
 	m, invalid := patternmatcher.New(patterns)
 	if err = cmp.Or(err, invalid); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)

@@ -216,8 +216,8 @@ func TestRefusals(t *testing.T) {
 		{builtin, compose.Build{Context: large + "/none"}, "is not a directory"},
 		{builtin, compose.Build{Context: large + "/data"}, "/data has no Dockerfile: name one with --file"},
 		{builtin, compose.Build{Context: large + "/data", Dockerfile: "other"}, "read the Dockerfile"},
-		{builtin, compose.Build{Context: directory(t, "Dockerfile=", ".dockerignore=\xff\xfea\x00")}, "not in UTF-8"},
-		{builtin, compose.Build{Context: directory(t, "Dockerfile=\xff\xfeF\x00")}, "Dockerfile is in UTF-16"},
+		{builtin, compose.Build{Context: directory(t, "Dockerfile=", ".dockerignore=\xff\xfea\x00")}, "is in UTF-16"},
+		{builtin, compose.Build{Context: directory(t, "Dockerfile=\xff\xfeF\x00")}, "Dockerfile: it is in UTF-16"},
 		{builtin, compose.Build{Context: directory(t, "Dockerfile=", ".dockerignore=[")}, ".dockerignore: "},
 	} {
 		_, err := NewBuild(&c.build, c.engine)

@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -51,13 +52,15 @@ func addCommand(p *command.Program) *cli.Command {
 			if output.IsTerminal(p.In) {
 				fmt.Fprintln(p.Err, "Paste the webhook's address, then press Enter and Ctrl-D.")
 			}
-			address, err := io.ReadAll(io.LimitReader(p.In, 2*state.MaxWebhookURL))
+			address, err := io.ReadAll(io.LimitReader(p.In, 4*state.MaxWebhookURL))
+			if err == nil {
+				address, err = textfile.Decode(address)
+			}
 			if err != nil {
 				return fmt.Errorf("read the address: %w", err)
 			}
 			spec.Name = c.Args().First()
-			// Editors of Windows begin a file with a byte order mark.
-			spec.URL = strings.TrimSpace(strings.TrimPrefix(string(address), "\ufeff"))
+			spec.URL = strings.TrimSpace(string(address))
 			if err := spec.Webhook().Check(); err != nil {
 				return err
 			}

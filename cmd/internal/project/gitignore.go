@@ -2,11 +2,14 @@ package project
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // The .gitignore files are read here, and not by git, so that they mean the same on every machine: with or without git,
@@ -23,10 +26,16 @@ type ignoreRule struct {
 // ignoreRules are those that apply in a directory, the strongest last.
 type ignoreRules []ignoreRule
 
-// with adds the rules of a directory. A file that cannot be read has none.
-func (rules ignoreRules) with(dir string) ignoreRules {
-	text, _ := os.ReadFile(filepath.Join(dir, ".gitignore"))
-	return slices.Concat(rules, parseIgnoreRules(dir, string(text)))
+// with adds the rules of a directory. A file that cannot be read has none. Unlike git, it understands UTF-16, so that
+// the files which the user meant to keep on this machine stay here. It returns rules even with an error.
+func (rules ignoreRules) with(dir string) (ignoreRules, error) {
+	file := filepath.Join(dir, ".gitignore")
+	content, _ := os.ReadFile(file)
+	text, err := textfile.Decode(content)
+	if err != nil {
+		return rules, fmt.Errorf("%s: %w", file, err)
+	}
+	return slices.Concat(rules, parseIgnoreRules(dir, string(text))), nil
 }
 
 func parseIgnoreRules(dir, text string) (rules ignoreRules) {
@@ -106,23 +115,26 @@ func repositoryAbove(dir string) string {
 // A repository that ignores the whole project, as one for a home directory may, is not the project's.
 func topOf(project string) string {
 	top := cmp.Or(repositoryAbove(project), project)
-	if _, ignored := ignoreRulesAbove(top, project); ignored {
+	if _, ignored, _ := ignoreRulesAbove(top, project); ignored {
 		return project
 	}
 	return top
 }
 
 // ignoreRulesAbove returns the rules of the directories from top to the one above a path, and whether they ignore it.
-func ignoreRulesAbove(top, source string) (rules ignoreRules, ignored bool) {
+func ignoreRulesAbove(top, source string) (rules ignoreRules, ignored bool, _ error) {
 	rel, err := filepath.Rel(top, source)
 	if err != nil || rel == "." || !filepath.IsLocal(rel) {
-		return nil, false
+		return nil, false, nil
 	}
+
 	dir := top
 	for name := range strings.SplitSeq(rel, string(filepath.Separator)) {
-		rules = rules.with(dir)
+		if rules, err = rules.with(dir); err != nil {
+			return rules, ignored, err
+		}
 		dir = filepath.Join(dir, name)
 		ignored = ignored || rules.ignores(dir, os.ModeDir)
 	}
-	return rules, ignored
+	return rules, ignored, nil
 }

@@ -40,8 +40,9 @@ func (o *origins) tracks(file string) bool { return o.repository != nil && o.rep
 // ignores reports whether a .gitignore lists a file that git does not track. The file need not exist.
 func (o *origins) ignores(file string) bool {
 	dir := filepath.Dir(file)
-	rules, ignored := ignoreRulesAbove(o.top, dir)
-	return !o.tracks(file) && (ignored || rules.with(dir).ignores(file, 0))
+	rules, ignored, _ := ignoreRulesAbove(o.top, dir) // reading the tree reports an invalid file
+	rules, _ = rules.with(dir)
+	return !o.tracks(file) && (ignored || rules.ignores(file, 0))
 }
 
 // of returns the marks of an entry.

@@ -48,6 +48,15 @@ var rules = map[string]adaptation{
 		want: []string{
 			"a: s_project[./ .env? .gitignore c.yml log/? log/x? node_modules/ pg/]@/app @/app/node_modules;",
 			"not sent: db.sqlite3, db.sqlite3-wal, pg/PG_VERSION", "x-mount: omit"}},
+	"a .gitignore with a byte order mark": {
+		now:  deploy{files: "up/.gitignore=\ufeffa up/a=x", services: uploads.services},
+		want: []string{"a: s_up[./ .gitignore a?]@/up;"}},
+	"a .gitignore in UTF-16": {
+		now:  deploy{files: "up/.gitignore=\xff\xfea\x00 up/a=x up/b=x", services: uploads.services},
+		want: []string{"a: s_up[./ .gitignore a? b]@/up;"}},
+	"a .gitignore in UTF-16 without a mark": {
+		now:  deploy{files: ".gitignore=a\x00 up/a=x", services: uploads.services},
+		want: []string{"error:", ".gitignore: it is in UTF-16 without a byte order mark"}},
 	"paths in it have their own volumes": {
 		now: deploy{files: "static/a=x n.conf=x", services: builtIn +
 			b("'./static:/s:ro', './pg:/pg', './n.conf:/n:ro'")},

@@ -122,8 +122,12 @@ func (t *tree) read(project, source, name string) error {
 	}
 	var at position
 	if t.isSeed() && info.IsDir() {
-		var ignored bool
-		if at.rules, ignored = ignoreRulesAbove(topOf(project), source); ignored {
+		rules, ignored, err := ignoreRulesAbove(topOf(project), source)
+		if err != nil {
+			return err
+		}
+		at.rules = rules
+		if ignored {
 			at.group = "./*"
 		}
 	}
@@ -211,7 +215,9 @@ func (t *tree) addDirectory(at position) error {
 				return nil
 			}
 		}
-		at.rules = at.rules.with(at.file)
+		if at.rules, err = at.rules.with(at.file); err != nil {
+			return err
+		}
 	}
 	for _, child := range children {
 		if litter(child.Name()) {

@@ -1,20 +1,24 @@
 package service
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sort"
 	"strings"
 
 	"github.com/docker/cli/opts"
+	"github.com/docker/cli/pkg/kvfile"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/pointer"
+	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -133,15 +137,39 @@ func (o *serviceOptions) spec(ctx context.Context, finder nameFinder,
 // environment merges the variables of --env-file and --env. If a name occurs several times, the last value counts, at
 // the last position.
 func (o *serviceOptions) environment() ([]string, error) {
-	all, err := opts.ReadKVEnvStrings(o.envFile.GetSlice(), o.env.GetSlice())
-	if err != nil {
-		return nil, err
+	var all []string
+	for _, path := range o.envFile.GetSlice() {
+		variables, err := readEnvFile(path)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, variables...)
 	}
+	all = append(all, o.env.GetSlice()...)
+
 	env := make([]string, 0, len(all))
 	for _, v := range all {
 		env = append(slices.DeleteFunc(env, func(old string) bool { return KeyOf(old) == KeyOf(v) }), v)
 	}
 	return env, nil
+}
+
+// readEnvFile returns the variables in a file as NAME=VALUE. A name alone takes its value from the environment.
+func readEnvFile(path string) ([]string, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+
+	var variables []string
+	text, err := textfile.Decode(content)
+	if err == nil {
+		variables, err = kvfile.ParseFromReader(bytes.NewReader(text), os.LookupEnv)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("invalid env file (%s): %w", path, err)
+	}
+	return variables, nil
 }
 
 // KeyOf returns the key of KEY=VALUE.

@@ -208,7 +208,8 @@ func fetchBackup(ctx context.Context, node *client.Client, key backup.Key,
 }
 
 // Passphrase reads the backup's passphrase or key: from a file, or from the terminal without an echo. With twice it
-// asks again on the terminal, because a typing error would make a new backup useless.
+// asks again on the terminal, because a typing error would make a new backup useless. It decodes no file, because
+// existing backups are encrypted with its bytes, including a byte order mark.
 func Passphrase(ctx context.Context, p *command.Program, from string, twice bool) ([]byte, error) {
 	if from != "" && from != "-" {
 		f, err := os.Open(from)

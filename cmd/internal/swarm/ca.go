@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
 // maxPEM is larger than any certificate or key.
@@ -110,11 +111,19 @@ func readPEM(path string, into *string) error {
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxPEM+1))
-	if err == nil && len(data) > maxPEM {
-		err = fmt.Errorf("%s is too large for a PEM file of a certificate or key", path)
+	if err != nil {
+		return err
 	}
-	*into = string(data)
-	return err
+	if len(data) > maxPEM {
+		return fmt.Errorf("%s is too large for a PEM file of a certificate or key", path)
+	}
+
+	text, err := textfile.DecodeJoined(data)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	*into = string(text)
+	return nil
 }
 
 func showRoot(out io.Writer, cluster swarm.Swarm) error {

@@ -156,12 +156,11 @@ func (f Finder) In(name string, content []byte) Key {
 	if key := backupIn(content); key.Found() || len(content) > MaxSize {
 		return key
 	}
-	if isAccessFile(content) {
-		return Key{Kind: Access}
-	}
 
 	text := decode(content)
 	switch {
+	case isAccessFile([]byte(text)):
+		return Key{Kind: Access}
 	case f.isPassphrase(name, text):
 		return Key{Kind: Passphrase}
 	case isStore(text):

@@ -3,11 +3,10 @@ package keyfile
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/binary"
 	"regexp"
 	"strings"
-	"unicode/utf16"
 
+	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -95,23 +94,9 @@ func (f form) find(text string) Key {
 	}
 }
 
-// decode returns a file's text without a byte order mark and the white space around it. PowerShell writes UTF-16.
+// decode returns a file's text without the white space around it. A file that is damaged, or no text, may hold a key
+// all the same.
 func decode(content []byte) string {
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(content, []byte("\xff\xfe")):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(content, []byte("\xfe\xff")):
-		order = binary.BigEndian
-	}
-
-	text := string(content)
-	if order != nil {
-		units := make([]uint16, len(content)/2)
-		for i := range units {
-			units[i] = order.Uint16(content[2*i:])
-		}
-		text = string(utf16.Decode(units))
-	}
-	return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	text, _ := textfile.Decode(content)
+	return string(bytes.TrimSpace(text))
 }
