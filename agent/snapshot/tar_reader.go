@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/moby/go-archive/compression"
 )
 
 // maxTarFile bounds a file in an archive, because archive/tar produces the zeros of every hole.
@@ -45,7 +47,7 @@ func (r endless) Read(p []byte) (int, error) {
 // refused. The sink must refuse paths that lead through symbolic links.
 func ReadTar(r io.Reader, volume string, sink Sink) error {
 	buffered := bufio.NewReaderSize(r, BlockSize)
-	if magic, _ := buffered.Peek(3); string(magic) == "\x1f\x8b\x08" {
+	if head, _ := buffered.Peek(8); compression.Detect(head) == compression.Gzip {
 		plain, err := gzip.NewReader(buffered)
 		if err != nil {
 			return damaged("the archive: %v", err)

@@ -2,7 +2,6 @@ package imagestore
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+	"github.com/moby/go-archive/compression"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
@@ -22,18 +22,17 @@ const maxWindow = 128 << 20
 // media types are not always right.
 func decompress(r io.Reader) (io.ReadCloser, error) {
 	in := bufio.NewReaderSize(r, 128<<10)
-	head, _ := in.Peek(6) // a shorter one is no archive, which its reader will find
-	switch {
-	case bytes.HasPrefix(head, []byte{0x1f, 0x8b}):
+	head, _ := in.Peek(8) // a shorter one is no archive, which its reader will find
+	switch compression.Detect(head) {
+	case compression.Gzip:
 		return gzip.NewReader(in)
-	case bytes.HasPrefix(head, []byte{0x28, 0xb5, 0x2f, 0xfd}), len(head) > 3 && head[0]&0xf0 == 0x50 &&
-		bytes.Equal(head[1:4], []byte{0x2a, 0x4d, 0x18}): // a frame to skip, with which some archives begin
+	case compression.Zstd:
 		z, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 		if err != nil {
 			return nil, err
 		}
 		return zstdReader{z.IOReadCloser()}, nil
-	case bytes.HasPrefix(head, []byte("BZh")), bytes.HasPrefix(head, []byte{0xfd, '7', 'z', 'X', 'Z', 0}):
+	case compression.Bzip2, compression.Xz:
 		return nil, errors.New("compressed with bzip2 or xz: only gzip and zstd can be read")
 	}
 	return io.NopCloser(in), nil

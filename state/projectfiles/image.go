@@ -3,13 +3,14 @@ package projectfiles
 import (
 	"archive/tar"
 	"bufio"
-	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/moby/go-archive/compression"
 )
 
 const (
@@ -112,7 +113,7 @@ func FindArchive(savedImage io.Reader) (io.Reader, error) {
 // decompressed returns the content of a file that may be compressed with gzip.
 func decompressed(file io.Reader) io.Reader {
 	buffered := bufio.NewReader(file)
-	if magic, _ := buffered.Peek(2); bytes.Equal(magic, []byte{0x1f, 0x8b}) {
+	if head, _ := buffered.Peek(8); compression.Detect(head) == compression.Gzip {
 		if plain, err := gzip.NewReader(buffered); err == nil {
 			return plain
 		}

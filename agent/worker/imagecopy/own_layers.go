@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+	"github.com/moby/go-archive/compression"
 )
 
 const (
@@ -163,9 +164,6 @@ func (x *Exchange) stageFromDonor(ctx context.Context, donor ownImage, parts []p
 	return errors.Join(errs...)
 }
 
-// zstdMagic begins a stream of zstd.
-const zstdMagic = "\x28\xb5\x2f\xfd"
-
 // stageFrom stages a layer from an image of this node, which has it in the same form, or compressed with gzip or zstd.
 func (x *Exchange) stageFrom(ctx context.Context, image *opened, own, wanted layer) error {
 	r, w := io.Pipe()
@@ -177,7 +175,7 @@ func (x *Exchange) stageFrom(ctx context.Context, image *opened, own, wanted lay
 		return x.staging.complete(wanted, 0, r)
 	}
 	compressed := bufio.NewReaderSize(r, copyBuffer)
-	if magic, _ := compressed.Peek(len(zstdMagic)); string(magic) == zstdMagic { // an error comes again below
+	if head, _ := compressed.Peek(8); compression.Detect(head) == compression.Zstd { // an error comes again below
 		content, err := zstd.NewReader(compressed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 			zstd.WithDecoderMaxWindow(maxLayerWindow))
 		if err != nil {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"path"
+
+	"github.com/moby/go-archive/compression"
 )
 
 const blockSize = 512
@@ -45,7 +47,7 @@ const maxDockerfile = 1 << 20
 func (c Context) Copy(to io.Writer, from io.Reader) error {
 	buffered := bufio.NewReaderSize(from, 64<<10)
 	from = buffered
-	if magic, _ := buffered.Peek(3); string(magic) == "\x1f\x8b\x08" {
+	if head, _ := buffered.Peek(8); compression.Detect(head) == compression.Gzip {
 		plain, err := gzip.NewReader(buffered)
 		if err != nil {
 			return err
