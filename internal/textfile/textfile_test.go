@@ -54,7 +54,11 @@ func TestDecode(t *testing.T) {
 }
 
 func TestDecodeJoined(t *testing.T) {
-	for _, content := range []string{"a\n" + mark + "b", mark + "a\n" + mark + "b", "\xff\xfea\x00\n\x00\xff\xfeb\x00"} {
+	for _, content := range []string{
+		"a\n" + mark + "b",
+		mark + "a\n" + mark + "b",
+		"\xff\xfea\x00\n\x00\xff\xfeb\x00",
+	} {
 		if got, err := DecodeJoined([]byte(content)); err != nil || string(got) != "a\nb" {
 			t.Errorf("DecodeJoined(%q) = %q, %v; want both lines without marks", content, got, err)
 		}

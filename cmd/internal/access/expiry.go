@@ -4,14 +4,14 @@ import (
 	"errors"
 	"time"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/logview"
+	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
 )
 
 // expiry is the value of --expiry: a duration, which may be in days.
 type expiry time.Duration
 
 func (e *expiry) Set(text string) error {
-	d, err := logview.ParseAge(text)
+	d, err := usertime.ParseAge(text)
 	if err != nil {
 		return errors.New("write a time such as 12h or 90d")
 	}

@@ -5,13 +5,13 @@ import (
 
 	"github.com/docker/go-units"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/logview"
+	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
 )
 
 // parseKeepLogs reads --keep-logs-for and --keep-logs-size.
 func (o *UpOptions) parseKeepLogs() (err error) {
 	if o.keepLogsFor != "" {
-		o.KeepLogsFor, err = logview.ParseAge(o.keepLogsFor)
+		o.KeepLogsFor, err = usertime.ParseAge(o.keepLogsFor)
 		if err != nil || o.KeepLogsFor <= 0 {
 			return fmt.Errorf("--keep-logs-for %s: write a time such as 12h or 90d", o.keepLogsFor)
 		}

@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -259,7 +260,7 @@ func (o *logsOptions) query(now time.Time) (url.Values, error) {
 		if text == "" {
 			continue
 		}
-		at, err := logview.ParseTime(text, now)
+		at, err := usertime.Parse(text, now)
 		if err != nil {
 			return nil, fmt.Errorf("invalid value for --%s: %w", name, err)
 		}

@@ -19,8 +19,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/logview"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"
@@ -93,7 +93,7 @@ func verifyBackups(c *cli.Context, p *command.Program, o verifyOptions) error {
 }
 
 func scheduleVerification(ctx context.Context, p *command.Program, o verifyOptions) error {
-	every, err := logview.ParseAge(o.every)
+	every, err := usertime.ParseAge(o.every)
 	if err != nil || every < 0 {
 		return fmt.Errorf("--verify-every %s: write a time such as 24h or 7d, or 0 to end the schedule", o.every)
 	}

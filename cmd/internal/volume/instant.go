@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/logview"
+	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
 )
 
 // idleTolerance is how much earlier the state may be without a warning. An idle database records its state every 10 s.
@@ -23,29 +23,16 @@ func (c *snapshotChoice) timeFlag() cli.Flag {
 		"or 10m for ten minutes ago")
 }
 
-// parseTime reads the value of --time. A time without a zone is local, like those that the commands print.
-func parseTime(text string, now time.Time) (time.Time, error) {
-	if ago, err := logview.ParseAge(text); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
+// pastTime reads the value of --time. A time without a zone is local, like those that the commands print.
+func pastTime(text string, now time.Time) (time.Time, error) {
+	at, err := usertime.Parse(text, now)
+	if err != nil {
+		return at, fmt.Errorf("invalid value for --time: %w", err)
 	}
-	for _, layout := range []string{
-		time.RFC3339, "2006-01-02T15:04:05", time.DateTime, "2006-01-02 15:04",
-		// PostgreSQL prints these. Other abbreviations than UTC are ambiguous.
-		"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05Z07", "2006-01-02 15:04:05 UTC",
-	} {
-		zone := now.Location()
-		if layout == "2006-01-02 15:04:05 UTC" {
-			zone = time.UTC
-		}
-		if at, err := time.ParseInLocation(layout, text, zone); err == nil {
-			if at.After(now.Add(snapshot.TimeTolerance)) {
-				return at, fmt.Errorf("--time %s is in the future: it is %s here", text, now.Format(zonedTime))
-			}
-			return at, nil
-		}
+	if at.After(now.Add(snapshot.TimeTolerance)) {
+		return at, fmt.Errorf("--time %s is in the future: it is %s here", text, now.Format(zonedTime))
 	}
-	return time.Time{}, fmt.Errorf("--time %q is not a time: write it like %q or %s, or 10m for ten minutes ago", text,
-		now.Format(time.DateTime), now.UTC().Format(time.RFC3339))
+	return at, nil
 }
 
 const zonedTime = time.DateTime + " MST"
@@ -55,7 +42,7 @@ func (c *snapshotChoice) replays() (_ bool, until time.Time, err error) {
 	if c.time == "" {
 		return c.explicitID() == "" && !c.asTaken, until, nil
 	}
-	until, err = parseTime(c.time, time.Now())
+	until, err = pastTime(c.time, time.Now())
 	return true, until, err
 }
 

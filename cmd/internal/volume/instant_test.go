@@ -13,23 +13,17 @@ import (
 
 var berlinNoon = time.Date(2026, 5, 1, 12, 0, 0, 0, time.FixedZone("CEST", 2*3600))
 
-func TestParseTime(t *testing.T) {
+func TestPastTime(t *testing.T) {
 	for text, want := range map[string]string{
-		"10m":                           "09:50:00",
-		"1d2h":                          "08:00:00",
-		"2026-05-01 11:30":              "09:30:00",
-		"2026-05-01 11:30:05":           "09:30:05",
-		"2026-05-01T11:30:05":           "09:30:05",
-		"2026-05-01T09:30:05Z":          "09:30:05",
-		"2026-05-01 09:30:05.123 UTC":   "09:30:05.123",
-		"2026-05-01 10:30:05.123456+01": "09:30:05.123456",
-		"2026-05-01 15:00:05+05:30":     "09:30:05",
-		"2026-05-01 11:30:05 UTC":       "in the future",
-		"2026-05-01 03:30:05 CST":       "is not a time",
-		"-10m":                          "is not a time",
-		"yesterday":                     "is not a time",
+		"10m":                         "09:50:00",
+		"yesterday 14:30":             "12:30:00",
+		"2026-05-01 09:30:05.123 UTC": "09:30:05.123",
+		"2026-05-01 11:30:05 UTC":     "in the future",
+		"14:30":                       "in the future",
+		"-10m":                        "in the future",
+		"soon":                        `--time: "soon" is not a time`,
 	} {
-		at, err := parseTime(text, berlinNoon)
+		at, err := pastTime(text, berlinNoon)
 		got := at.UTC().Format("15:04:05.999999")
 		if (err != nil && !strings.Contains(err.Error(), want)) || (err == nil && got != want) {
 			t.Errorf("%s: %s (%v), want %s", text, got, err, want)
