@@ -360,10 +360,15 @@ func TestOffSiteDirectoryMustExist(t *testing.T) {
 }
 
 func TestParseOffSite(t *testing.T) {
+	inUTF16 := func(ascii string) string { return strings.Join(strings.Split(ascii, ""), "\x00") + "\x00" }
 	const s3 = snapshottest.Key + "access-key-id=a\nsecret-access-key=hush\n"
 	for file, want := range map[string]string{
 		"\ufeff# note\r\n\r\n directory = /mnt/a b\r\n" + snapshottest.Key: "/mnt/a b",
 		s3 + "endpoint=https://s3.example/\nbucket=b\nprefix=/p/q/":        "https://s3.example/b/p/q/",
+		"\xff\xfe" + inUTF16("directory=/a\r\n"+snapshottest.Key):          "/a",
+		inUTF16("directory=/a\r\n" + snapshottest.Key):                     "without a byte order mark",
+		"# Gr\xfc\xdfe\ndirectory=/\xfc\n" + snapshottest.Key:              "/\xfc",
+
 		"directory=/a":                      "key must be",
 		"directory=/a\nkey=hush":            "key must be",
 		"hush=1":                            "line 1 is not",

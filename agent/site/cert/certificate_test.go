@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"bytes"
 	"encoding/pem"
 	"fmt"
 	"strings"
@@ -19,11 +20,16 @@ func TestCheckOwn(t *testing.T) {
 	_, otherKey, _ := sign(a, "shop.test", time.Now())
 	saved := func(b []byte) []byte { return []byte("\ufeff" + strings.ReplaceAll(string(b), "\n", "\r\n")) }
 	s.secret("joined", saved(chain), saved(key))
+	inUTF16 := func(b []byte) []byte { return append(bytes.Join(bytes.Split(b, nil), []byte{0}), 0) }
+	s.secret("utf16", []byte("\xff\xfe"), inUTF16(chain), []byte("\xff\xfe"), inUTF16(key))
+	s.secret("unmarked", inUTF16(chain), inUTF16(key))
 	s.secret("chain", chain)
 	s.secret("other", otherKey)
 	s.secret("locked", pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")}))
 	for site, want := range map[sitespec.Site]string{
 		{Cert: "joined"}:               "<nil>",
+		{Cert: "utf16"}:                "<nil>",
+		{Cert: "unmarked"}:             "secret unmarked is not in PEM: it is in UTF-16 without",
 		{Cert: "chain"}:                "secret chain has no key",
 		{Cert: "chain", Key: "other"}:  "secrets chain and other: private key does not match",
 		{Cert: "chain", Key: "locked"}: "secret locked: the key has a passphrase",

@@ -129,6 +129,8 @@ func TestFiles(t *testing.T) {
 		{"an access file", accessFile(t), Access},
 		{"an access file with a newline", accessFile(t) + "\n", Access},
 		{"an access file with CRLF", strings.ReplaceAll(accessFile(t), "\n", "\r\n"), Access},
+		{"an access file with a BOM", savedForms(accessFile(t))["with a BOM"], Access},
+		{"an access file in UTF-16", savedForms(accessFile(t))["in UTF-16"], Access},
 		{"another archive", archive(t, "meta.json={}"), ""},
 		{"a small backup", backup(t, 1), Backup},
 		{"a large backup", backup(t, 3*MaxSize), Backup},
@@ -136,6 +138,15 @@ func TestFiles(t *testing.T) {
 	} {
 		if got := (Finder{}).InFile(writeFile(t, "file", c.content)); got.Kind != c.want {
 			t.Errorf("%s: got %q, want %q", c.about, got.Kind, c.want)
+		}
+	}
+}
+
+// What counts as an access file here also works as one.
+func TestSavedAccessFile(t *testing.T) {
+	for form, content := range savedForms(accessFile(t)) {
+		if _, err := access.ReadFile(strings.NewReader(content)); err != nil {
+			t.Errorf("read an access file %s: %v", form, err)
 		}
 	}
 }
