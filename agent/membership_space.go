@@ -4,7 +4,6 @@ import (
 	"path/filepath"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
@@ -20,7 +19,7 @@ func (m *membership) newSpaceKeeper() *diskspace.Keeper {
 	}
 	return diskspace.New(diskspace.Config{
 		DataDir:  s.DataDir,
-		LogFiles: []string{s.LogFile, filepath.Join(s.DataDir, access.AuditFile)},
+		LogFiles: []string{s.LogFile, filepath.Join(s.DataDir, api.AuditFile)},
 		Disks: func() []api.Disk {
 			return facts.DescribeDisks(s.DataDir, m.executor.RootDir(), m.executor.VolumesDir())
 		},

@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
@@ -182,7 +183,7 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 	}
 	own, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), volumes)
 	for _, name := range []string{filepath.Join(datadir.CSI, "volumes.json"), datadir.CSI, datadir.Plugins,
-		filepath.Join(datadir.Snapshots, nodevolume.LedgerFile), datadir.Snapshots, datadir.NoBoot, access.AuditFile,
+		filepath.Join(datadir.Snapshots, nodevolume.LedgerFile), datadir.Snapshots, datadir.NoBoot, api.AuditFile,
 		access.OldAuditFile} {
 		_ = os.Remove(filepath.Join(dataDir, name)) // the sockets of plugins are the user's
 	}

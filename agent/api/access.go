@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"regexp"
 	"time"
 
@@ -124,20 +123,20 @@ func checkValidity(d time.Duration) error {
 
 // Self returns what the caller may do.
 func (c Client) Self(ctx context.Context) (Rights, error) {
-	return Get[Rights](ctx, c, PathSelf)
+	return Ask[Rights](ctx, c, RouteSelf.Request())
 }
 
 // Users lists the users who have access.
 func (c Client) Users(ctx context.Context) (AccessList, error) {
-	return Get[AccessList](ctx, c, PathUsers)
+	return Ask[AccessList](ctx, c, RouteUsers.Request())
 }
 
 // AddUser gives a user access.
 func (c Client) AddUser(ctx context.Context, r AccessRequest) (AccessGrant, error) {
-	return call[AccessGrant](ctx, c, http.MethodPost, PathAddUser, r)
+	return call[AccessGrant](ctx, c, RouteAddUser.Request(), r)
 }
 
 // RemoveUser revokes a user's access.
 func (c Client) RemoveUser(ctx context.Context, name string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathUser, name))
+	return c.command(ctx, RouteRemoveUser.For(name))
 }

@@ -4,16 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
 )
-
-// PathUpdateUser changes a user, whose access file stays valid.
-const PathUpdateUser = PathUser + "/update"
 
 // ExpiryNotice is how long before and after its end an access is reported.
 const ExpiryNotice = 14 * 24 * time.Hour
@@ -132,5 +128,5 @@ func setIfGiven[T any](field, given *T) {
 
 // UpdateUser changes a user.
 func (c Client) UpdateUser(ctx context.Context, name string, u AccessUpdate) (AccessUpdated, error) {
-	return call[AccessUpdated](ctx, c, http.MethodPost, Path(PathUpdateUser, name), u)
+	return call[AccessUpdated](ctx, c, RouteUpdateUser.For(name), u)
 }

@@ -15,7 +15,7 @@ import (
 // DefaultExportPause is how long an export may pause the writers of a volume.
 const DefaultExportPause = 2 * time.Second
 
-// The headers and the trailer of the response for PathNodeExport. Warnings and errors are Go string literals
+// The headers and the trailer of the response for RouteNodeExport. Warnings and errors are Go string literals
 // (strconv.QuoteToASCII), because the file names in them may contain any bytes.
 const (
 	// SizeHeader has the archive's approximate size in bytes, if the node knows it.
@@ -60,8 +60,8 @@ func unquote(text string) string {
 
 // ExportVolume returns a node's volume. Its writers are paused for at most pause; with 0 not at all.
 func (c Client) ExportVolume(ctx context.Context, node, name string, pause time.Duration) (*Export, error) {
-	path := Path(PathNodeExport, node, "volume", name, "pause", pause.String())
-	response, err := c.Do(ctx, http.MethodPost, path, nil)
+	request := RouteNodeExport.For(node, "volume", name, "pause", pause.String())
+	response, err := c.Do(ctx, request, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (c Client) ExportVolume(ctx context.Context, node, name string, pause time.
 	return &Export{size, unquote(response.Header.Get(WarningHeader)), response}, nil
 }
 
-// Imported is the response for PathNodeImport.
+// Imported is the response for RouteNodeImport.
 type Imported struct {
 	// Warning says which metadata the node could not keep.
 	Warning string `json:"Warning,omitempty"`
@@ -78,11 +78,11 @@ type Imported struct {
 // ImportVolume creates a volume on a node from a tar archive, which may be compressed with gzip. The volume exists only
 // once it is whole.
 func (c Client) ImportVolume(ctx context.Context, node, name string, archive io.Reader) (Imported, error) {
-	return c.importAt(ctx, Path(PathNodeImport, node, "volume", name), archive)
+	return c.importAt(ctx, RouteNodeImport.For(node, "volume", name), archive)
 }
 
-func (c Client) importAt(ctx context.Context, path string, archive io.Reader) (out Imported, err error) {
-	response, err := c.Do(ctx, http.MethodPut, path, archive)
+func (c Client) importAt(ctx context.Context, request Request, archive io.Reader) (out Imported, err error) {
+	response, err := c.Do(ctx, request, archive)
 	if err != nil {
 		return out, err
 	}

@@ -8,6 +8,9 @@ import (
 	"unicode"
 )
 
+// AuditFile is the name of the audit log in a node's data directory.
+const AuditFile = "audit.log"
+
 // MaxAuditText limits each text of an AuditEntry, in characters.
 const MaxAuditText = 128
 
@@ -49,5 +52,5 @@ func printable(text string) string {
 
 // Audit returns a node's audit log. tail is a number of entries, or empty for all.
 func (c Client) Audit(ctx context.Context, node, tail string) ([]AuditEntry, error) {
-	return Get[[]AuditEntry](ctx, c, Path(PathNodeAudit, node, "tail", tail))
+	return Ask[[]AuditEntry](ctx, c, RouteNodeAudit.For(node, "tail", tail))
 }

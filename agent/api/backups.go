@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"net/http"
 
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -43,18 +42,15 @@ type BackupOutcome struct {
 
 // KeepBackups has the leader keep backups of the swarm in an off-site store. It returns the outcome of the first one.
 func (c Client) KeepBackups(ctx context.Context, s BackupSetting) (BackupOutcome, error) {
-	return call[BackupOutcome](ctx, c, http.MethodPost, PathBackups, s)
+	return call[BackupOutcome](ctx, c, RouteKeepBackups.Request(), s)
 }
 
 // StopBackups turns off the swarm's off-site backups. The backups in the store stay.
 func (c Client) StopBackups(ctx context.Context) error {
-	return c.command(ctx, http.MethodDelete, PathBackups)
+	return c.command(ctx, RouteStopBackups.Request())
 }
 
-// PathTakeOver makes the swarm the owner of its off-site stores.
-const PathTakeOver = PathBackups + "/take-over"
-
-// TakeOverOutcome is the response of POST PathTakeOver.
+// TakeOverOutcome is the response of RouteTakeOver.
 type TakeOverOutcome struct {
 	// Pending says why a store is not the swarm's yet, or lacks its first backup. The swarm keeps trying.
 	Pending string `json:"Pending,omitempty"`
@@ -63,5 +59,5 @@ type TakeOverOutcome struct {
 // TakeOver ends the hold on a restored swarm, and makes it or a replaced swarm the owner of its off-site stores. It
 // changes nothing in a swarm that is their owner.
 func (c Client) TakeOver(ctx context.Context) (TakeOverOutcome, error) {
-	return call[TakeOverOutcome](ctx, c, http.MethodPost, PathTakeOver, nil)
+	return call[TakeOverOutcome](ctx, c, RouteTakeOver.Request(), nil)
 }

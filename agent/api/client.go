@@ -91,24 +91,23 @@ func errorOf(request *http.Request, response *http.Response) error {
 	}
 }
 
-// Do sends a request for any path, also one of Docker's API, and returns a response of success, whose body the caller
-// closes. body is JSON, unless the method is PUT, and may be nil. If the route is unknown because the swarm is too
-// old, the error is ErrOldSwarm.
-func (c Client) Do(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	response, err := c.do(ctx, method, path, body)
+// Do sends a request, and returns a response of success, whose body the caller closes. body is JSON, unless the method
+// is PUT, and may be nil. If the route is unknown because the swarm is too old, the error is ErrOldSwarm.
+func (c Client) Do(ctx context.Context, r Request, body io.Reader) (*http.Response, error) {
+	response, err := c.do(ctx, r, body)
 	if IsUnknownRoute(err) && c.isOldSwarm(ctx) {
 		return nil, ErrOldSwarm
 	}
 	return response, err
 }
 
-func (c Client) do(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+c.Host()+path, body)
+func (c Client) do(ctx context.Context, r Request, body io.Reader) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, r.Method, "http://"+c.Host()+r.Path, body)
 	if err != nil {
 		return nil, err
 	}
 	request.Header.Set("User-Agent", "meshswarm "+egress.UserAgentToken)
-	if method == http.MethodPut {
+	if r.Method == http.MethodPut {
 		request.Header.Set("Content-Type", "application/octet-stream")
 	} else if request.ContentLength > 0 {
 		request.Header.Set("Content-Type", "application/json")
@@ -137,24 +136,24 @@ func (c Client) sendOnce(request *http.Request) (*http.Response, error) {
 }
 
 // Open is Do for a response that is a stream. The caller closes it.
-func (c Client) Open(ctx context.Context, method, path string, body []byte) (io.ReadCloser, error) {
-	response, err := c.Do(ctx, method, path, bytes.NewReader(body))
+func (c Client) Open(ctx context.Context, r Request, body []byte) (io.ReadCloser, error) {
+	response, err := c.Do(ctx, r, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	return response.Body, nil
 }
 
-// Get returns the JSON response for any path.
-func Get[T any](ctx context.Context, c Client, path string) (T, error) {
-	return call[T](ctx, c, http.MethodGet, path, nil)
+// Ask returns the JSON response to a request without a body.
+func Ask[T any](ctx context.Context, c Client, r Request) (T, error) {
+	return call[T](ctx, c, r, nil)
 }
 
 // none is the response of a route that has none.
 type none struct{}
 
 // call sends a request and decodes the response. A body of bytes is sent as it is, any other as JSON.
-func call[T any](ctx context.Context, c Client, method, path string, body any) (out T, err error) {
+func call[T any](ctx context.Context, c Client, r Request, body any) (out T, err error) {
 	data, raw := body.([]byte)
 	if !raw && body != nil {
 		if data, err = json.Marshal(body); err != nil {
@@ -166,7 +165,7 @@ func call[T any](ctx context.Context, c Client, method, path string, body any) (
 			return out, err
 		}
 	}
-	response, err := c.Open(ctx, method, path, data)
+	response, err := c.Open(ctx, r, data)
 	if err != nil {
 		return out, err
 	}
@@ -182,7 +181,7 @@ func call[T any](ctx context.Context, c Client, method, path string, body any) (
 }
 
 // command is call for a route without a response.
-func (c Client) command(ctx context.Context, method, path string) error {
-	_, err := call[none](ctx, c, method, path, nil)
+func (c Client) command(ctx context.Context, r Request) error {
+	_, err := call[none](ctx, c, r, nil)
 	return err
 }

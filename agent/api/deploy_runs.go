@@ -2,20 +2,13 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// The paths of the deploys that the leader carries out.
-const (
-	PathSubmitDeploy   = "/meshswarm/stacks/{name}/submit"
-	PathDeployProgress = "/meshswarm/stacks/{name}/progress"
-)
-
-// The parameters of PathDeployProgress: the deploy, the index of the first message, and whether to describe services.
+// The parameters of RouteDeployProgress: the deploy, the index of the first message, and whether to describe services.
 const (
 	ParamNumber   = "number"
 	ParamFrom     = "from"
@@ -98,7 +91,7 @@ type FailedDeploy struct {
 
 // SubmitDeploy hands a deploy to the leader. A request that repeats the stack's unfinished deploy returns that one.
 func (c Client) SubmitDeploy(ctx context.Context, stack string, r DeployRequest) (DeployProgress, error) {
-	return call[DeployProgress](ctx, c, http.MethodPost, Path(PathSubmitDeploy, stack), r)
+	return call[DeployProgress](ctx, c, RouteSubmitDeploy.For(stack), r)
 }
 
 // DeployProgress returns the state of a deploy, with its messages from an index on. For the number 0 it only checks
@@ -109,5 +102,5 @@ func (c Client) DeployProgress(ctx context.Context, stack string, number, from i
 	if services {
 		query.Set(ParamServices, "1")
 	}
-	return Get[DeployProgress](ctx, c, Path(PathDeployProgress, stack)+"?"+query.Encode())
+	return Ask[DeployProgress](ctx, c, RouteDeployProgress.For(stack).withQuery(query))
 }

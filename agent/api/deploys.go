@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/docker/docker/api/types/registry"
@@ -11,19 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// The paths of a stack's history, and of one-off commands.
-const (
-	PathDeploys      = "/meshswarm/stacks/{name}/history"
-	PathServiceLogin = "/meshswarm/services/{id}/login"
-
-	PathCreateOneOff = "/meshswarm/services/{id}/command"
-	PathCreateFiles  = "/meshswarm/services/{id}/files"
-	PathStartOneOff  = "/meshswarm/commands/{id}/start"
-	PathStopOneOff   = "/meshswarm/commands/{id}/stop"
-	PathOneOff       = "/meshswarm/commands/{id}"
-)
-
-// These parameters describe the caller of PathSubmitDeploy and PathAddUser, as Who, Via and From of an
+// These parameters describe the caller of RouteSubmitDeploy and RouteAddUser, as Who, Via and From of an
 // AuditEntry do. The manager that receives the request sets them.
 const (
 	ParamUser = "user"
@@ -38,21 +25,20 @@ const ListenWait = 30 * time.Second
 // Deploys returns the history of a stack, the oldest entry first.
 func (c Client) Deploys(ctx context.Context, stack string) ([]state.Deploy, error) {
 	c.maxAnswer = state.MaxDeploys * MaxDeployRequest
-	return Get[[]state.Deploy](ctx, c, Path(PathDeploys, stack))
+	return Ask[[]state.Deploy](ctx, c, RouteDeploys.For(stack))
 }
 
 // RemoveDeploys deletes the history of a stack.
 func (c Client) RemoveDeploys(ctx context.Context, stack string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathDeploys, stack))
+	return c.command(ctx, RouteRemoveDeploys.For(stack))
 }
 
-// ParamImage is the image for which PathServiceLogin gets a login.
+// ParamImage is the image for which RouteServiceLogin gets a login.
 const ParamImage = "image"
 
 // RenewLogin stores a login for a service's image. Unlike an update, it runs no job and resumes nothing.
 func (c Client) RenewLogin(ctx context.Context, service, image, auth string) error {
-	return c.withLogin(auth).command(ctx, http.MethodPost,
-		Path(PathServiceLogin, service)+"?"+url.Values{ParamImage: {image}}.Encode())
+	return c.withLogin(auth).command(ctx, RouteServiceLogin.For(service, ParamImage, image))
 }
 
 // withLogin returns a client whose requests have a login for a registry.
@@ -83,20 +69,20 @@ type OneOff struct {
 
 // CreateOneOff prepares a task for a command. When that is ready, attach to it at TaskEngine, and call StartOneOff.
 func (c Client) CreateOneOff(ctx context.Context, service string, s OneOffSpec) (OneOff, error) {
-	return call[OneOff](ctx, c, http.MethodPost, Path(PathCreateOneOff, service), s)
+	return call[OneOff](ctx, c, RouteCreateOneOff.For(service), s)
 }
 
 // StartOneOff lets the task of a command start.
 func (c Client) StartOneOff(ctx context.Context, task string) error {
-	return c.command(ctx, http.MethodPost, Path(PathStartOneOff, task))
+	return c.command(ctx, RouteStartOneOff.For(task))
 }
 
 // StopOneOff stops the task of a command, if it has not ended.
 func (c Client) StopOneOff(ctx context.Context, task string) error {
-	return c.command(ctx, http.MethodPost, Path(PathStopOneOff, task))
+	return c.command(ctx, RouteStopOneOff.For(task))
 }
 
 // RemoveOneOff deletes the task of a command that has ended, with its log.
 func (c Client) RemoveOneOff(ctx context.Context, task string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathOneOff, task))
+	return c.command(ctx, RouteRemoveOneOff.For(task))
 }

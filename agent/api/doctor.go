@@ -24,5 +24,5 @@ const (
 
 // Doctor has a node, which may be "self", check its machine. That can take half a minute.
 func (c Client) Doctor(ctx context.Context, node string) ([]Finding, error) {
-	return Get[[]Finding](ctx, c, Path(PathNodeDoctor, node))
+	return Ask[[]Finding](ctx, c, RouteNodeDoctor.For(node))
 }

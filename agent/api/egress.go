@@ -5,14 +5,7 @@ import (
 	"time"
 )
 
-// PathEgress says what a service may reach outside the swarm, and what it was refused. The leader asks the nodes with
-// PathNodeRefusals, which has the parameter service, and which only managers can call.
-const (
-	PathEgress       = "/meshswarm/services/{id}/egress"
-	PathNodeRefusals = PathNode + "/refusals"
-)
-
-// Egress is the answer of PathEgress. It is empty for a service without a list that was refused nothing.
+// Egress is the answer of RouteEgress. It is empty for a service without a list that was refused nothing.
 type Egress struct {
 	// List is the value of the service's label, if it has one.
 	List string `json:"List,omitempty"`
@@ -49,5 +42,5 @@ type RefusedDestination struct {
 
 // Egress asks the nodes what they have refused to a service.
 func (c Client) Egress(ctx context.Context, service string) (Egress, error) {
-	return Get[Egress](ctx, c, Path(PathEgress, service))
+	return Ask[Egress](ctx, c, RouteEgress.For(service))
 }

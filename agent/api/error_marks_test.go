@@ -47,7 +47,7 @@ func TestErrorMarks(t *testing.T) {
 			}
 
 			ctx, marks = CollectErrors(t.Context())
-			_, err = New(node).Open(ctx, http.MethodGet, PathStats, nil)
+			_, err = New(node).Open(ctx, RouteStats.Request(), nil)
 			if got := marks.Message(err); got != want {
 				t.Errorf("the own client: got %#v, want %#v", got, want)
 			}

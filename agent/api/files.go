@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -22,5 +21,5 @@ type FilesSpec struct {
 // CreateFiles creates a files task. Once that runs, copy files at TaskEngine. Keep it with StartOneOff, and end it like
 // a one-off command.
 func (c Client) CreateFiles(ctx context.Context, service string, s FilesSpec) (OneOff, error) {
-	return call[OneOff](ctx, c, http.MethodPost, Path(PathCreateFiles, service), s)
+	return call[OneOff](ctx, c, RouteCreateFiles.For(service), s)
 }

@@ -2,25 +2,11 @@ package api
 
 import (
 	"context"
-	"net/http"
-	"strings"
 
 	"github.com/docker/docker/api/types/registry"
 
 	"github.com/meshswarm/meshswarm/state"
 )
-
-// The routes with which commands build on any manager. The manager that is called answers them. PathRecordImage is how
-// it tells the leader.
-const (
-	PathPlanBuild   = "/meshswarm/images/plan"
-	PathBaseImages  = "/meshswarm/images/bases"
-	PathTagBuild    = "/meshswarm/images/{id}/tag"
-	PathRecordImage = "/meshswarm/images/record"
-)
-
-// PathKnownTag returns the KnownTag for ParamImage.
-const PathKnownTag = "/meshswarm/images/known"
 
 // BuildOfDeploy is the build ID with which a deploy marks its builds.
 const BuildOfDeploy = "meshswarm-deploy"
@@ -94,21 +80,21 @@ type KnownTag struct {
 
 // KnownTag asks a manager about the name of an image.
 func (c Client) KnownTag(ctx context.Context, name string) (KnownTag, error) {
-	return call[KnownTag](ctx, c, http.MethodGet, Path(PathKnownTag, "", ParamImage, name), nil)
+	return Ask[KnownTag](ctx, c, RouteKnownTag.Request(ParamImage, name))
 }
 
 // PlanBuild asks whether a deploy has to run a build, and where.
 func (c Client) PlanBuild(ctx context.Context, b Build) (BuildPlan, error) {
-	return call[BuildPlan](ctx, c, http.MethodPost, PathPlanBuild, b)
+	return call[BuildPlan](ctx, c, RoutePlanBuild.Request(), b)
 }
 
 // ProvideBases has a manager copy those of a build's base images that other managers have newer, or alone.
 func (c Client) ProvideBases(ctx context.Context, b Build) error {
-	_, err := call[none](ctx, c, http.MethodPost, PathBaseImages, b)
+	_, err := call[none](ctx, c, RouteBaseImages.Request(), b)
 	return err
 }
 
 // TagBuild makes the image with an ID the result of a deploy's build: one that this manager has run, or BuildPlan.Same.
 func (c Client) TagBuild(ctx context.Context, id string, b Build) (TaggedBuild, error) {
-	return call[TaggedBuild](ctx, c, http.MethodPost, strings.Replace(PathTagBuild, "{id}", id, 1), b)
+	return call[TaggedBuild](ctx, c, RouteTagBuild.For(id), b)
 }

@@ -12,7 +12,10 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// LevelHeader has the swarm's level (state.View.Level) in the response for PathIndex.
+// IndexHeader has the index of the leader's store, in the response for RouteIndex and in responses to other managers.
+const IndexHeader = "X-Meshswarm-Index"
+
+// LevelHeader has the swarm's level (state.View.Level) in the response for RouteIndex.
 const LevelHeader = "X-Meshswarm-Level"
 
 // OpenMachinesHeader is in that response if a deploy would close the machines of some service from before level 7.
@@ -25,7 +28,7 @@ const levelTimeout = 2 * time.Second
 var ErrOldSwarm = reason.Errorf("this swarm has nodes older than meshswarm %[1]s, which this command no longer "+
 	"supports: upgrade all nodes to %[1]s first, or use the command of the swarm's version", state.OldestRelease)
 
-// errNoNode is the error for a server without PathIndex, which all versions of meshswarm have.
+// errNoNode is the error for a server without RouteIndex, which all versions of meshswarm have.
 var errNoNode = errors.New("this is not a meshswarm node: name one with --host, and not a container engine")
 
 // Level asks the leader for the swarm's level, from which package feature tells what the swarm supports. It returns
@@ -40,7 +43,7 @@ func (c Client) Level(ctx context.Context) (int, error) {
 
 // LevelAndMachines is Level, and also reports whether the response has OpenMachinesHeader.
 func (c Client) LevelAndMachines(ctx context.Context) (_ int, hasOpenMachines bool, _ error) {
-	response, err := c.do(ctx, http.MethodGet, PathIndex, nil)
+	response, err := c.do(ctx, RouteIndex.Request(), nil)
 	if IsUnknownRoute(err) {
 		return 0, false, errNoNode
 	}

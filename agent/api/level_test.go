@@ -63,7 +63,7 @@ func TestLevel(t *testing.T) {
 		"a plain engine":   {index: unknownRoute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := replying(t, map[string]reply{PathIndex: c.index}).Level(t.Context())
+			got, err := replying(t, map[string]reply{RouteIndex.Path: c.index}).Level(t.Context())
 			if got != c.want || (err != nil) != (c.want == 0) {
 				t.Errorf("Level() = %d, %v; want %d", got, err, c.want)
 			}
@@ -89,7 +89,8 @@ func TestUnknownRouteOfOldSwarm(t *testing.T) {
 		"no leader to answer": {stats: unknownRoute, index: noLeader, wantStatus: 404},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := replying(t, map[string]reply{PathStats: c.stats, PathIndex: c.index}).Stats(t.Context())
+			replies := map[string]reply{RouteStats.Path: c.stats, RouteIndex.Path: c.index}
+			_, err := replying(t, replies).Stats(t.Context())
 			if errors.Is(err, ErrOldSwarm) != c.isOld || StatusOf(err) != c.wantStatus {
 				t.Errorf("Stats() fails with %v; want ErrOldSwarm: %t, and status %d", err, c.isOld, c.wantStatus)
 			}

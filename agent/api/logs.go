@@ -3,16 +3,7 @@ package api
 import (
 	"context"
 	"io"
-	"net/http"
 	"net/url"
-)
-
-// The routes that search the logs on the nodes. agent/logs has their parameters and their stream.
-const (
-	PathLogs      = "/meshswarm/logs"
-	PathStackLogs = "/meshswarm/stacks/{name}/logs"
-	// PathNodeLogs is only served to managers, through the mesh. It also takes "stack" and "stack-id".
-	PathNodeLogs = PathNode + "/logs"
 )
 
 // The values of NodeStats.LogsNotKept.
@@ -23,9 +14,9 @@ const (
 
 // Logs searches the logs of a stack, or with "" those of all services. The caller closes the stream.
 func (c Client) Logs(ctx context.Context, stack string, query url.Values) (io.ReadCloser, error) {
-	path := PathLogs
+	route := RouteLogs
 	if stack != "" {
-		path = Path(PathStackLogs, stack)
+		route = RouteStackLogs
 	}
-	return c.Open(ctx, http.MethodGet, path+"?"+query.Encode(), nil)
+	return c.Open(ctx, route.For(stack).withQuery(query), nil)
 }

@@ -16,7 +16,7 @@ type Target struct {
 // Resolve returns the tasks behind a name or an address in a network; none if no task runs. The status is 404
 // for an unknown network or name. Without a name, it only checks the network.
 func (c Client) Resolve(ctx context.Context, network, name string) ([]Target, error) {
-	return Get[[]Target](ctx, c, Path(PathResolve, network, "name", name))
+	return Ask[[]Target](ctx, c, RouteResolve.For(network, "name", name))
 }
 
 // DialTarget is DialTask for a port at the task's address in a network.

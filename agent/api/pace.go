@@ -25,5 +25,5 @@ type ManagerProbe struct {
 
 // Managers has the node ask all voting managers about themselves. It needs no leader, and is empty on a worker.
 func (c Client) Managers(ctx context.Context) ([]ManagerProbe, error) {
-	return Get[[]ManagerProbe](ctx, c, PathManagers)
+	return Ask[[]ManagerProbe](ctx, c, RouteManagers.Request())
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"io"
-	"net/http"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/state/projectfiles"
@@ -15,7 +14,7 @@ const MaxProjectFiles = 50_000
 // ProjectFiles lists the files in a version of a project path, which is a secret with this ID. The status is 404 if
 // the secret is gone, or if no node has the image with its files.
 func (c Client) ProjectFiles(ctx context.Context, secret string) (projectfiles.Files, error) {
-	return Get[projectfiles.Files](ctx, c, Path(PathSecretFiles, secret))
+	return Ask[projectfiles.Files](ctx, c, RouteSecretFiles.For(secret))
 }
 
 // ReadProjectFiles returns some of those files as a tar archive. The caller closes it.
@@ -24,5 +23,5 @@ func (c Client) ReadProjectFiles(ctx context.Context, secret string, names []str
 	for i, name := range names {
 		short[i] = projectfiles.ShortName(name)
 	}
-	return c.Open(ctx, http.MethodPost, Path(PathSecretFiles, secret), []byte(`"`+strings.Join(short, " ")+`"`))
+	return c.Open(ctx, RouteReadSecretFiles.For(secret), []byte(`"`+strings.Join(short, " ")+`"`))
 }

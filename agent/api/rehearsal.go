@@ -5,20 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
-)
-
-// The routes of `backup --verify`. PathNodeRehearse is served only to managers, over the mesh.
-const (
-	PathVerifyBackups  = PathBackups + "/verify"
-	PathVerifySchedule = PathBackups + "/schedule"
-	PathNodeRehearse   = PathNode + "/rehearse"
 )
 
 // Rehearsal is the report of `backup --verify`.
@@ -101,8 +93,8 @@ func (r Rehearsal) OtherFailures() string {
 	return fmt.Sprintf(" (the first of %d failed parts)", len(failed))
 }
 
-// RehearsalEvent is a line in the response of PathVerifyBackups. An empty one keeps the connection in use. The last has
-// Report or Err.
+// RehearsalEvent is a line in the response of RouteVerifyBackups. An empty one keeps the connection in use. The last
+// has Report or Err.
 type RehearsalEvent struct {
 	Progress string     `json:"Progress,omitempty"`
 	Report   *Rehearsal `json:"Report,omitempty"`
@@ -114,7 +106,7 @@ func (c Client) VerifyBackups(ctx context.Context, progress func(string)) (Rehea
 	if _, err := c.Node.Ping(ctx); err != nil {
 		return Rehearsal{}, err
 	}
-	body, err := c.Open(ctx, http.MethodPost, PathVerifyBackups, nil)
+	body, err := c.Open(ctx, RouteVerifyBackups.Request(), nil)
 	if err != nil {
 		return Rehearsal{}, err
 	}
@@ -134,12 +126,12 @@ func (c Client) VerifyBackups(ctx context.Context, progress func(string)) (Rehea
 	}
 }
 
-// VerifySchedule is the body of POST PathVerifySchedule. An Every of zero ends the schedule.
+// VerifySchedule is the body of RouteVerifySchedule. An Every of zero ends the schedule.
 type VerifySchedule struct {
 	Every time.Duration `json:"Every"`
 }
 
 // ScheduleVerification sets how often the leader rehearses a recovery.
 func (c Client) ScheduleVerification(ctx context.Context, every time.Duration) (state.Verification, error) {
-	return call[state.Verification](ctx, c, http.MethodPost, PathVerifySchedule, VerifySchedule{every})
+	return call[state.Verification](ctx, c, RouteVerifySchedule.Request(), VerifySchedule{every})
 }

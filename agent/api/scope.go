@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,9 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
-
-// PathCheckStack says what the caller may not deploy.
-const PathCheckStack = "/meshswarm/stacks/{name}/check"
 
 // maxScope limits the stacks of a deployer, and its domains.
 const maxScope = 32
@@ -92,5 +88,5 @@ type Denial struct {
 
 // CheckStack returns everything in a stack that the caller may not deploy. It changes nothing.
 func (c Client) CheckStack(ctx context.Context, stack string, check StackCheck) ([]Denial, error) {
-	return call[[]Denial](ctx, c, http.MethodPost, Path(PathCheckStack, stack), check)
+	return call[[]Denial](ctx, c, RouteCheckStack.For(stack), check)
 }

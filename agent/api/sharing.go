@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -24,13 +23,6 @@ func ReadsTimeZone(m mount.Mount) bool {
 	isPlain := o == nil || *o == mount.BindOptions{CreateMountpoint: o.CreateMountpoint}
 	return m.Type == mount.TypeBind && m.ReadOnly && isPlain && slices.Contains(TimeZoneFiles, m.Source)
 }
-
-// The routes that set LabelSharedWith.
-const (
-	PathShareNetwork = "/meshswarm/networks/{id}/share"
-	PathShareSecret  = "/meshswarm/secrets/{id}/share"
-	PathShareConfig  = "/meshswarm/configs/{id}/share"
-)
 
 // LabelSharedWith, on a network, secret or config, lists the stacks whose deployers may use it. It has names and
 // patterns as in state.Scope.Stacks, separated by commas.
@@ -62,9 +54,9 @@ func (r ShareRequest) Check() error {
 
 // Share says which stacks' deployers may use a network, secret or config.
 func (c Client) Share(ctx context.Context, k state.Kind, name string, stacks []string) error {
-	route := map[state.Kind]string{
-		state.KindNetwork: PathShareNetwork, state.KindSecret: PathShareSecret, state.KindConfig: PathShareConfig,
+	route := map[state.Kind]*Route{
+		state.KindNetwork: RouteShareNetwork, state.KindSecret: RouteShareSecret, state.KindConfig: RouteShareConfig,
 	}[k]
-	_, err := call[none](ctx, c, http.MethodPost, Path(route, name), ShareRequest{stacks})
+	_, err := call[none](ctx, c, route.For(name), ShareRequest{stacks})
 	return err
 }

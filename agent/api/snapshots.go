@@ -36,7 +36,7 @@ type SnapshotList struct {
 
 // Snapshots asks the nodes for the snapshots that have a volume, or with "" for all.
 func (c Client) Snapshots(ctx context.Context, volume string) (SnapshotList, error) {
-	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume))
+	return Ask[SnapshotList](ctx, c, RouteSnapshots.Request("volume", volume))
 }
 
 // ReachEnd stands for the end of the WAL in the request of SnapshotsWithWAL.
@@ -48,7 +48,7 @@ func (c Client) SnapshotsWithWAL(ctx context.Context, volume string, until time.
 	if !until.IsZero() {
 		reach = until.UTC().Format(time.RFC3339Nano)
 	}
-	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume, "reach", reach))
+	return Ask[SnapshotList](ctx, c, RouteSnapshots.Request("volume", volume, "reach", reach))
 }
 
 // ReadSnapshot streams one volume of a snapshot on a node to sink. as is the volume's name in that stream.
@@ -64,7 +64,7 @@ func (c Client) ReadWithWAL(
 	if to.Index > 0 {
 		query = append(query, "wal", strconv.FormatInt(to.Index, 10))
 	}
-	response, err := c.Do(ctx, http.MethodPost, Path(PathSnapshot, volume, query...), nil)
+	response, err := c.Do(ctx, RouteReadSnapshot.For(volume, query...), nil)
 	if err != nil {
 		return err
 	}
@@ -83,31 +83,31 @@ func (c Client) ImportPass(
 	ctx context.Context, node string, v snapshot.Volume, send func(snapshot.Sink) error,
 ) (Imported, error) {
 	labels, _ := json.Marshal(v.Labels) // strings cannot fail
-	return c.importPass(ctx, Path(PathNodeImport, node, "volume", v.Name, "labels", string(labels)), send)
+	return c.importPass(ctx, RouteNodeImport.For(node, "volume", v.Name, "labels", string(labels)), send)
 }
 
 // ImportPath is ImportPass into a directory of the node's machine, which must be missing or empty.
 func (c Client) ImportPath(
 	ctx context.Context, node, volume, dir string, send func(snapshot.Sink) error,
 ) (Imported, error) {
-	return c.importPass(ctx, Path(PathNodeImport, node, "volume", volume, "path", dir), send)
+	return c.importPass(ctx, RouteNodeImport.For(node, "volume", volume, "path", dir), send)
 }
 
 // ImportFile is ImportPath for a volume that stands for a single file.
 func (c Client) ImportFile(
 	ctx context.Context, node, volume, file string, send func(snapshot.Sink) error,
 ) (Imported, error) {
-	return c.importPass(ctx, Path(PathNodeImport, node, "volume", volume, "path", file, "file", "true"), send)
+	return c.importPass(ctx, RouteNodeImport.For(node, "volume", volume, "path", file, "file", "true"), send)
 }
 
-func (c Client) importPass(ctx context.Context, path string, send func(snapshot.Sink) error) (Imported, error) {
+func (c Client) importPass(ctx context.Context, request Request, send func(snapshot.Sink) error) (Imported, error) {
 	r, w := io.Pipe()
 	sent := make(chan error, 1)
 	go func() {
 		sent <- send(snapshot.NewEncoder(w))
 		w.Close() // the node refuses a pass without its end, and removes the volume before it answers
 	}()
-	imported, err := c.importAt(ctx, path, r)
+	imported, err := c.importAt(ctx, request, r)
 	r.Close()
 	if cause := <-sent; cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
 		return imported, cause
@@ -118,8 +118,8 @@ func (c Client) importPass(ctx context.Context, path string, send func(snapshot.
 // CompareStore reports whether a secret describes an off-site store, with the same key and credentials. It sends only
 // the store's fingerprint.
 func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot.OffSite) (bool, error) {
-	path := Path(PathCompareSecret, secret, "store", store.Fingerprint())
-	answer, err := call[SecretComparison](ctx, c, http.MethodPost, path, nil)
+	request := RouteCompareSecret.For(secret, "store", store.Fingerprint())
+	answer, err := call[SecretComparison](ctx, c, request, nil)
 	switch {
 	case StatusOf(err) == http.StatusConflict:
 		return false, nil
@@ -131,5 +131,5 @@ func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot
 
 // SpareSnapshot protects a snapshot of a volume from deletion by the retention policy.
 func (c Client) SpareSnapshot(ctx context.Context, volume, id string) error {
-	return c.command(ctx, http.MethodPost, Path(PathSpareSnapshot, volume, "id", id))
+	return c.command(ctx, RouteSpareSnapshot.For(volume, "id", id))
 }

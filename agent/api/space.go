@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 )
 
 // DiskUsage is what takes the space of a node's disks, in bytes.
@@ -39,11 +38,11 @@ type Pruned struct {
 
 // DiskUsage has a node, which may be "self", measure its disks. Its engine visits every file of its volumes for that.
 func (c Client) DiskUsage(ctx context.Context, node string) (DiskUsage, error) {
-	return Get[DiskUsage](ctx, c, Path(PathNodeDF, node))
+	return Ask[DiskUsage](ctx, c, RouteNodeDF.For(node))
 }
 
 // PruneNode has a node, which may be "self", remove its build caches and the images that nothing needs. Images that a
 // user has tagged are removed only with all.
 func (c Client) PruneNode(ctx context.Context, node string, all bool) (Pruned, error) {
-	return call[Pruned](ctx, c, http.MethodPost, Path(PathNodePrune, node, "all", flag(all)), nil)
+	return call[Pruned](ctx, c, RouteNodePrune.For(node, "all", flag(all)), nil)
 }

@@ -2,13 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
-)
-
-// The routes for the volumes of a stack.
-const (
-	PathStackVolumes   = "/meshswarm/stacks/{name}/volumes"
-	PathDiscardVolumes = "/meshswarm/stacks/{name}/discard"
 )
 
 // StackVolume is a volume on one node that a stack has created, or uses.
@@ -48,11 +41,11 @@ type NodeDiscard struct {
 // StackVolumes lists the volumes of a stack, which may have been removed. It is refused to a deployer who may not
 // remove them.
 func (c Client) StackVolumes(ctx context.Context, stack string) ([]StackVolume, error) {
-	return Get[[]StackVolume](ctx, c, Path(PathStackVolumes, stack))
+	return Ask[[]StackVolume](ctx, c, RouteStackVolumes.For(stack))
 }
 
 // DiscardVolumes removes volumes of StackVolumes, after the stack's services. The nodes delete them in the background.
 // It returns those that stay after all.
 func (c Client) DiscardVolumes(ctx context.Context, stack string, volumes []StackVolume) ([]StackVolume, error) {
-	return call[[]StackVolume](ctx, c, http.MethodPost, Path(PathDiscardVolumes, stack), volumes)
+	return call[[]StackVolume](ctx, c, RouteDiscardVolumes.For(stack), volumes)
 }

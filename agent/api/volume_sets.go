@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
@@ -11,18 +10,18 @@ import (
 // VolumeSet returns the set of a volume that has copies, is moving, or has just moved. A set's volumes are snapshotted
 // and moved together.
 func (c Client) VolumeSet(ctx context.Context, volume string) (state.VolumeSet, error) {
-	return Get[state.VolumeSet](ctx, c, Path(PathVolumeSet, volume))
+	return Ask[state.VolumeSet](ctx, c, RouteVolumeSet.For(volume))
 }
 
 // MoveVolume begins to move the volume to a node, with the others of its set. The result's Change is the move; it goes
 // on without the caller.
 func (c Client) MoveVolume(ctx context.Context, volume, to string) (state.VolumeSet, error) {
-	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathMoveVolume, volume, "to", to), nil)
+	return call[state.VolumeSet](ctx, c, RouteMoveVolume.For(volume, "to", to), nil)
 }
 
 // CancelMove ends the move or failover of the volume. It stays with its holder.
 func (c Client) CancelMove(ctx context.Context, volume string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathMoveVolume, volume))
+	return c.command(ctx, RouteCancelMove.For(volume))
 }
 
 // Failover is a user's request to continue from a snapshot. All fields are optional.
@@ -41,12 +40,12 @@ type Failover struct {
 
 // FailOver begins to restore a lost volume under its own name, with the others of its set. It returns like MoveVolume.
 func (c Client) FailOver(ctx context.Context, volume string, f Failover) (state.VolumeSet, error) {
-	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathFailOver, volume), f)
+	return call[state.VolumeSet](ctx, c, RouteFailOver.For(volume), f)
 }
 
 // RestoreVolume begins to take the volume back to a snapshot, with the others of its set. It returns like MoveVolume.
 func (c Client) RestoreVolume(ctx context.Context, volume, id string) (state.VolumeSet, error) {
-	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathRestoreVolume, volume, "id", id), nil)
+	return call[state.VolumeSet](ctx, c, RouteRestoreVolume.For(volume, "id", id), nil)
 }
 
 // RestoreUntil is RestoreVolume with the snapshot's WAL, up to the time of a point in its Reach.
@@ -54,16 +53,16 @@ func (c Client) RestoreUntil(ctx context.Context, volume, id string, until time.
 	if until.IsZero() {
 		return c.RestoreVolume(ctx, volume, id)
 	}
-	path := Path(PathRestoreVolume, volume, "id", id, "until", until.UTC().Format(time.RFC3339Nano))
-	return call[state.VolumeSet](ctx, c, http.MethodPost, path, nil)
+	request := RouteRestoreVolume.For(volume, "id", id, "until", until.UTC().Format(time.RFC3339Nano))
+	return call[state.VolumeSet](ctx, c, request, nil)
 }
 
 // TakeSnapshot asks for a snapshot that is kept until it is removed. The request is the last of the result's Requests.
 func (c Client) TakeSnapshot(ctx context.Context, volume string) (state.VolumeSet, error) {
-	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathVolumeSnapshots, volume), nil)
+	return call[state.VolumeSet](ctx, c, RouteTakeSnapshot.For(volume), nil)
 }
 
 // RemoveSnapshot deletes a snapshot on all nodes, and in the off-site store.
 func (c Client) RemoveSnapshot(ctx context.Context, volume, id string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathVolumeSnapshots, volume, "id", id))
+	return c.command(ctx, RouteRemoveSnapshot.For(volume, "id", id))
 }

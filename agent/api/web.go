@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -72,16 +71,18 @@ type SiteAuthority struct {
 }
 
 // Sites lists the sites of all services, in the order of their routes.
-func (c Client) Sites(ctx context.Context) ([]Site, error) { return Get[[]Site](ctx, c, PathSites) }
+func (c Client) Sites(ctx context.Context) ([]Site, error) {
+	return Ask[[]Site](ctx, c, RouteSites.Request())
+}
 
 // SiteAuthority returns the CA that signs the names which no public CA signs. The status is 404 until the first site
 // needs that CA.
 func (c Client) SiteAuthority(ctx context.Context) (SiteAuthority, error) {
-	return Get[SiteAuthority](ctx, c, PathSiteAuthority)
+	return Ask[SiteAuthority](ctx, c, RouteSiteAuthority.Request())
 }
 
 // RetryCertificate has the leader ask the CA for a host now, and not after the pause that follows a failure. The status
 // is 409 if nothing has failed, or the CA has asked for that pause.
 func (c Client) RetryCertificate(ctx context.Context, host string) error {
-	return c.command(ctx, http.MethodPost, Path(PathRetrySite, host))
+	return c.command(ctx, RouteRetrySite.For(host))
 }

@@ -2,18 +2,9 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
-)
-
-// The paths of webhooks.
-const (
-	PathWebhooks      = "/meshswarm/webhooks"
-	PathWebhook       = "/meshswarm/webhooks/{name}"
-	PathCreateWebhook = "/meshswarm/webhooks/create"
-	PathTestWebhook   = "/meshswarm/webhooks/{name}/test"
 )
 
 // WebhookSpec is a new webhook. The fields are those of state.Webhook; times are in nanoseconds.
@@ -53,20 +44,20 @@ func WebhooksOf(stored ...state.Webhook) []Webhook {
 
 // Webhooks lists the receivers of notifications.
 func (c Client) Webhooks(ctx context.Context) ([]Webhook, error) {
-	return Get[[]Webhook](ctx, c, PathWebhooks)
+	return Ask[[]Webhook](ctx, c, RouteWebhooks.Request())
 }
 
 // CreateWebhook adds a receiver of notifications.
 func (c Client) CreateWebhook(ctx context.Context, s WebhookSpec) (Webhook, error) {
-	return call[Webhook](ctx, c, http.MethodPost, PathCreateWebhook, s)
+	return call[Webhook](ctx, c, RouteCreateWebhook.Request(), s)
 }
 
 // TestWebhook has the leader send a message now. The status is 409 if the receiver does not accept it.
 func (c Client) TestWebhook(ctx context.Context, name string) error {
-	return c.command(ctx, http.MethodPost, Path(PathTestWebhook, name))
+	return c.command(ctx, RouteTestWebhook.For(name))
 }
 
 // RemoveWebhook removes a receiver of notifications.
 func (c Client) RemoveWebhook(ctx context.Context, name string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathWebhook, name))
+	return c.command(ctx, RouteRemoveWebhook.For(name))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
@@ -38,15 +39,17 @@ func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Re
 // audited prepares a request's entry in the audit log. It returns the writer to answer with, and a function to call
 // after the answer. A request that may change something, or copies files from a task, is recorded on the node that the
 // client called, whichever manager carries it out.
-func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (http.ResponseWriter, func()) {
+func (s *Server) audited(
+	w http.ResponseWriter, r *http.Request, path string, how api.Audit,
+) (http.ResponseWriter, func()) {
 	upgrades := r.Header.Get("Upgrade") != ""
 	copiesFiles := strings.HasSuffix(path, "/task/archive")
 	reads := r.Method == http.MethodHead || (r.Method == http.MethodGet && !copiesFiles)
 	onlyReads := reads && !upgrades
-	if s.audit.Dir == "" || onlyReads {
+	if s.audit.Dir == "" || onlyReads || how.Skip {
 		return w, func() {}
 	}
-	kind, verb, object := describeChange(r, path)
+	kind, verb, object := describeChange(r, path, how)
 	if slices.Contains(changesNothing, strings.TrimSpace(kind+" "+verb)) {
 		return w, func() {}
 	}
@@ -91,31 +94,22 @@ func (s *Server) appendAudit(e access.Entry) {
 	}
 }
 
-// changesNothing are the actions that are not recorded: they only read, or are part of another, recorded action.
+// changesNothing are the actions of Docker's API that are not recorded: they only read, or are part of another,
+// recorded action. Those of a task are requests to its engine.
 var changesNothing = []string{
-	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
-	"task resize", "task start", "task attach", "command start", "stack check", "node check",
-	"image plan", "image bases",
+	"auth", "session", "container wait", "container resize", "exec resize", "exec start",
+	"task resize", "task start", "task attach",
 }
 
-// verbs names the actions whose verb is not the path's last segment. The key is the method, the kind of object and that
-// segment.
-var verbs = map[string]string{
-	"POST stack submit":       "deploy",
-	"POST stack discard":      "remove volumes",
-	"POST volume snapshot":    "snapshot read",
-	"POST volume snapshots":   "snapshot",
-	"DELETE volume snapshots": "snapshot remove",
-	"DELETE volume move":      "move cancel",
-	"GET task archive":        "copy from",
-	"PUT task archive":        "copy to",
-}
+// verbs names the requests to a task's engine whose verb is not the path's last segment. The key is the method, the
+// kind of object and that segment.
+var verbs = map[string]string{"GET task archive": "copy from", "PUT task archive": "copy to"}
 
 // createdObject matches the ID or name in the answer to a request that creates something.
 var createdObject = regexp.MustCompile(`"(?:ID|Id|Name)":"([^"]+)"`)
 
 // describeChange returns what a request does, by its method and its path without the version.
-func describeChange(r *http.Request, path string) (kind, verb, object string) {
+func describeChange(r *http.Request, path string, how api.Audit) (kind, verb, object string) {
 	segs := segments(strings.TrimPrefix(path, "/meshswarm"))
 	kind, last := segs[0], len(segs)-1
 	if kind != "access" {
@@ -123,6 +117,10 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 	}
 	query := r.URL.Query()
 	switch named := verbs[r.Method+" "+kind+" "+segs[last]]; {
+	case how.Verb != "":
+		verb, object = how.Verb, segs[1]
+	case how.Param != "":
+		kind, verb, object = how.Param, segs[last], query.Get(how.Param)
 	case named != "" && last > 1:
 		verb, object = named, segs[1]
 	case last == 0:
@@ -132,13 +130,6 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 		verb, object = "proxy "+segs[last], segs[1]
 	case kind == "task" && last > 1:
 		verb, object = segs[last], segs[1]
-	case kind == "node" && last == 2 && segs[2] == "program":
-		verb, object = "program upload", segs[1]
-		if r.Method == http.MethodDelete {
-			verb = "program cleanup"
-		}
-	case kind == "node" && last == 2 && (segs[2] == "export" || segs[2] == "import"):
-		kind, verb, object = "volume", segs[2], query.Get("volume")
 	case r.Method == http.MethodDelete && (last == 1 || kind != "node"):
 		verb, object = "remove", strings.Join(segs[1:], "/")
 	case r.Method == http.MethodPut && last == 1:

@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"regexp"
@@ -17,7 +18,9 @@ import (
 // includes the requests that only pass through to the engine.
 
 const (
-	maxBody = 4 << 20 // a raft entry holds 1.5 MiB, which base64 and JSON enlarge
+	// maxBody limits a body, in bytes, unless its route has another limit. A Raft entry holds 1.5 MiB, which base64 and
+	// JSON enlarge.
+	maxBody = 4 << 20
 	// maxBodies limits the bytes of all bodies together, and maxDecoded what their values take (jsonbody.Check).
 	maxBodies  = 32 << 20
 	maxDecoded = 32 << 20
@@ -29,33 +32,14 @@ const (
 var engineStreams = regexp.MustCompile(`^(PUT /containers/.+/archive|POST /containers/.+/attach|` +
 	`POST /(build|session|grpc|images/(load|create)|plugins/create)|(POST|PUT) /libpod/.+)$`)
 
-// isArchive reports whether a request uploads files to a volume or a task. Only the disk limits those.
-func (r *route) isArchive() bool {
-	return r.path == api.PathNodeImport || (r.path == api.PathTask && r.method == http.MethodPut)
-}
-
-// isStream reports whether the body of a request is passed on as it arrives. A binary has its own limit.
+// isStream reports whether the body of a request is passed on as it arrives.
 func (r *route) isStream(request *http.Request) bool {
 	_, path := splitVersion(request.URL.Path)
-	return r.isArchive() || r.path == api.PathNodeProgram || engineStreams.MatchString(request.Method+" "+path)
-}
-
-// takesContent reports whether the body is the content of a secret or config, which nothing decodes.
-func (r *route) takesContent() bool {
-	switch r.path {
-	case api.PathRotateSecret, api.PathRotateConfig, api.PathCompareSecret, api.PathRotated:
-		return true
-	}
-	return false
+	return r.Body == api.RawBody || r.Body == api.ArchiveBody || engineStreams.MatchString(request.Method+" "+path)
 }
 
 // maxBody returns the limit for a body that is no stream.
-func (r *route) maxBody() int64 {
-	if r.path == api.PathSubmitDeploy {
-		return api.MaxDeployRequest
-	}
-	return maxBody
-}
+func (r *route) maxBody() int64 { return cmp.Or(r.MaxBody, maxBody) }
 
 // bodyRoom is the memory for the bodies of all requests in progress.
 type bodyRoom struct{ bytes, decoded *semaphore.Weighted }
@@ -83,7 +67,7 @@ func (s *bodyShare) admit(rt *route, r *http.Request) error {
 	}
 
 	body, err := s.read(r, limit)
-	if err != nil || rt.takesContent() {
+	if err != nil || rt.Body == api.ContentBody {
 		return err
 	}
 

@@ -44,33 +44,33 @@ func TestListOfEmptyObjectsIsCheap(t *testing.T) {
 func TestEveryRouteLimitsItsBody(t *testing.T) {
 	s, c := start(t, Config{Node: managerNode(newFakeCluster(t))})
 	streams := []string{
-		"PUT " + api.PathNodeImport, "PUT " + api.PathTask,
-		"GET " + api.PathNodeProgram, "PUT " + api.PathNodeProgram, "DELETE " + api.PathNodeProgram,
+		api.RouteNodeImport.String(), api.RouteTaskPut.String(),
+		api.RouteNodeProgram.String(), api.RouteSendProgram.String(), api.RouteRemovePrograms.String(),
 	}
 	routes := slices.Clone(s.routes)
 	for _, path := range []string{"/auth", "/commit", "/containers/x/exec", "/exec/x/start", "/containers/x/update"} {
-		routes = append(routes, route{method: http.MethodPost, path: path}) // of the engine
+		routes = append(routes, newRoute(api.Route{Method: http.MethodPost, Path: path}, nil)) // of the engine
 	}
 
 	variable := regexp.MustCompile(`\{.*?\}`)
 	tooMany := map[int64]string{maxBody: emptyMounts(1 << 16), api.MaxDeployRequest: emptyMounts(1 << 18)}
 	for _, rt := range routes {
-		if slices.Contains(streams, rt.method+" "+rt.path) {
+		if slices.Contains(streams, rt.Method+" "+rt.Path) {
 			continue
 		}
-		path := "/v1.51" + variable.ReplaceAllString(rt.path, "x")
+		path := "/v1.51" + variable.ReplaceAllString(rt.Path, "x")
 
-		r, w := httptest.NewRequest(rt.method, path, strings.NewReader("{}")), httptest.NewRecorder()
+		r, w := httptest.NewRequest(rt.Method, path, strings.NewReader("{}")), httptest.NewRecorder()
 		r.ContentLength = rt.maxBody() + 1
 		s.serveSocket(w, r)
 		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "larger than") {
-			t.Errorf("%s %s with too many bytes: got %d %s", rt.method, path, w.Code, w.Body)
+			t.Errorf("%s %s with too many bytes: got %d %s", rt.Method, path, w.Code, w.Body)
 		}
 
-		if rt.method == http.MethodPost {
-			_, _, text := raw(t, socketOf(c), rt.method, path, tooMany[rt.maxBody()])
-			if isRefused := strings.Contains(text, "elements in its lists"); isRefused == rt.takesContent() {
-				t.Errorf("%s %s with too many elements: got %.200s", rt.method, path, text)
+		if rt.Method == http.MethodPost {
+			_, _, text := raw(t, socketOf(c), rt.Method, path, tooMany[rt.maxBody()])
+			if isRefused := strings.Contains(text, "elements in its lists"); isRefused == (rt.Body == api.ContentBody) {
+				t.Errorf("%s %s with too many elements: got %.200s", rt.Method, path, text)
 			}
 		}
 	}
@@ -122,22 +122,22 @@ func TestHonestLargeRequestsAreAdmitted(t *testing.T) {
 	deploy := api.DeployRequest{Services: slices.Repeat([]state.DeployedService{service}, 500)}
 	deploy.Services[0].Spec = ranges
 
-	for path, request := range map[string]any{
-		"/services/create":   ranges,
-		api.PathSubmitDeploy: deploy,
-		"/configs/create":    swarm.ConfigSpec{Data: make([]byte, 1000<<10)},
-		api.PathRotateConfig: make([]int, 500_000),
+	for rt, request := range map[*api.Route]any{
+		{Path: "/services/create"}: ranges,
+		api.RouteSubmitDeploy:      deploy,
+		{Path: "/configs/create"}:  swarm.ConfigSpec{Data: make([]byte, 1000<<10)},
+		api.RouteRotateConfig:      make([]int, 500_000),
 	} {
 		body, _ := json.Marshal(request)
 		r, room := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(string(body))), newBodyRoom()
 		share := &bodyShare{room: room}
-		if err := share.admit(&route{method: http.MethodPost, path: path}, r); err != nil {
-			t.Errorf("%s with %d bytes: %v", path, len(body), err)
+		if err := share.admit(&route{Route: *rt}, r); err != nil {
+			t.Errorf("%s with %d bytes: %v", rt.Path, len(body), err)
 		}
 
 		share.leave()
 		if !room.bytes.TryAcquire(maxBodies) || !room.decoded.TryAcquire(maxDecoded) {
-			t.Errorf("%s keeps its room after the answer", path)
+			t.Errorf("%s keeps its room after the answer", rt.Path)
 		}
 	}
 }
@@ -199,7 +199,7 @@ func TestStreamGivesBackItsRoom(t *testing.T) {
 		return nil
 	}
 	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(emptyMounts(20_000)))
-	s.serve(httptest.NewRecorder(), r, "", &route{path: "engine", handler: stream}, map[string]string{})
+	s.serve(httptest.NewRecorder(), r, "", unlisted("engine", stream), map[string]string{})
 
 	if before || !after {
 		t.Errorf("the room is free before the answer: %t, and during it: %t; want false and true", before, after)

@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -8,12 +9,11 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/docker/docker/api/server/httputils"
-	"github.com/gorilla/mux"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
@@ -25,47 +25,97 @@ import (
 // deployerRoute is a route that deployers may use: users who are limited to certain stacks, their scope.
 type deployerRoute struct {
 	route
-	rule deployerRule
+	// streams is deployerRule.streams.
+	streams bool
 }
 
-// allDeployerRoutes combines deployerRules with the router's routes.
+// maxTaskBody limits a request to a task's container, which may stay open.
+const maxTaskBody = 64 << 10
+
+// allDeployerRoutes returns the routes that deployers may use: Docker's with a deployerRule, and our own that say so.
 func (s *Server) allDeployerRoutes() (all []deployerRoute) {
 	rules := deployerRules()
 	maps.Copy(rules, deployerImageRules())
 	for _, key := range slices.Sorted(maps.Keys(rules)) {
-		method, path, _ := strings.Cut(key, " ")
-		d := deployerRoute{rule: rules[key]}
-		if i := slices.IndexFunc(s.routes, func(r route) bool { return r.method == method && r.path == path }); i >= 0 {
-			d.route = s.routes[i]
-		} else {
-			d.route = route{method: method, path: path, servedBy: byNode, handler: pageNotFound}
-			d.pattern = sync.OnceValue(func() *mux.Route { return pattern(method, path) })
+		all = append(all, s.dockerRouteForDeployers(key, rules[key]))
+	}
+
+	handlers := s.deployerHandlers()
+	for _, own := range api.Routes() {
+		rt, isServed := s.routeOf(own.Method, own.Path)
+		if !isServed || own.Deployer.Gets == api.Nothing {
+			continue
 		}
-		d.handler = s.confine(d)
-		all = append(all, d)
+
+		limited := handlers[own]
+		if limited == nil {
+			limited = s.inScope(rt, func(b *control.Backend) httputils.APIFunc { return b.Handlers()[own] })
+		}
+		rt.handler = limited
+		if own.Deployer.Gets == api.OwnStack {
+			rt.handler = inOwnStack(limited)
+		}
+		all = append(all, deployerRoute{route: rt})
 	}
 	return all
 }
 
-// confine returns a route's handler for deployers, which is limited to their stacks. The router's own handler sees the
-// whole swarm, so it is used only if the rule declares that safe (public or ofStack).
-func (s *Server) confine(d deployerRoute) httputils.APIFunc {
-	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-		if d.rule.ofStack && !scopeOf(r).HasStack(vars["name"]) {
-			return forAdmins(callerOf(r), "stack "+reason.Clip(vars["name"], 64))
-		}
-		if d.rule.serve != nil {
-			return d.rule.serve(s, ctx, w, r, vars)
-		}
-		for _, limited := range s.backendFor(r).Routes() {
-			if limited.Method() == d.method && limited.Path() == d.path {
-				return limited.Handler()(ctx, w, r, vars)
+// dockerRouteForDeployers applies a rule to the route with this method and path.
+func (s *Server) dockerRouteForDeployers(key string, rule deployerRule) deployerRoute {
+	method, path, _ := strings.Cut(key, " ")
+	rt, isListed := s.routeOf(method, path)
+	if !isListed {
+		rt = newRoute(api.Route{Method: method, Path: path}, pageNotFound)
+	}
+	rt.Deployer = api.DeployerRule{Gets: cmp.Or(rule.gets, api.OwnObjects), Params: rule.params}
+
+	rt.handler = s.inScope(rt, func(b *control.Backend) httputils.APIFunc {
+		for _, limited := range b.DockerRoutes() {
+			if limited.Method() == method && limited.Path() == path {
+				return limited.Handler()
 			}
 		}
-		if d.rule.public || d.rule.ofStack {
-			return d.handler(ctx, w, r, vars)
+		return nil
+	})
+	if rule.serve != nil {
+		rt.handler = func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+			return rule.serve(s, ctx, w, r, vars)
+		}
+	}
+	return deployerRoute{route: rt, streams: rule.streams}
+}
+
+// routeOf returns a copy of the router's route with this method and pattern.
+func (s *Server) routeOf(method, path string) (route, bool) {
+	i := slices.IndexFunc(s.routes, func(r route) bool { return r.Method == method && r.Path == path })
+	if i < 0 {
+		return route{}, false
+	}
+	return s.routes[i], true
+}
+
+// inScope returns a handler that serves a route with a backend that is limited to the caller's stacks. handlerOf
+// returns nil if backends lack the route. The route's own handler sees the whole swarm, so it is used only if the rule
+// declares that safe.
+func (s *Server) inScope(rt route, handlerOf func(*control.Backend) httputils.APIFunc) httputils.APIFunc {
+	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+		if limited := handlerOf(s.backendFor(r)); limited != nil {
+			return limited(ctx, w, r, vars)
+		}
+		if rt.Deployer.Gets == api.Everything || rt.Deployer.Gets == api.OwnStack {
+			return rt.handler(ctx, w, r, vars)
 		}
 		return pageNotFound(ctx, w, r, vars)
+	}
+}
+
+// inOwnStack refuses a request unless the stack {name} is one of the deployer's.
+func inOwnStack(next httputils.APIFunc) httputils.APIFunc {
+	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+		if !scopeOf(r).HasStack(vars["name"]) {
+			return forAdmins(callerOf(r), "stack "+reason.Clip(vars["name"], 64))
+		}
+		return next(ctx, w, r, vars)
 	}
 }
 
@@ -99,7 +149,7 @@ func (s *Server) matchDeployer(method, path string) (*deployerRoute, map[string]
 	rt, vars := s.match(method, path)
 	for i := range s.deployerRoutes {
 		d := &s.deployerRoutes[i]
-		if rt != nil && d.method == rt.method && d.path == rt.path {
+		if rt != nil && d.Method == rt.Method && d.Path == rt.Path {
 			return d, vars
 		}
 		if rt == nil && d.matches(method, path, vars) {
@@ -128,14 +178,14 @@ func (p *usersServer) serveDeployer(
 	if d == nil {
 		return forAdmins(who, "this")
 	}
-	if err := d.rule.admit(who, r); err != nil {
+	if err := d.admit(who, r); err != nil {
 		return err
 	}
-	if d.rule.asViewer {
-		return p.serveViewer(w, r, access.Rights{Name: who.Name, Role: access.Viewer}, d.path, "", held)
+	if d.Deployer.Gets == api.AsViewer {
+		return p.serveViewer(w, r, access.Rights{Name: who.Name, Role: access.Viewer}, d.Path, "", held)
 	}
 	limit := int64(maxTaskBody)
-	if !d.rule.streams && !d.rule.inTask && r.ContentLength != 0 {
+	if !d.streams && d.Deployer.Gets != api.OwnTasks && r.ContentLength != 0 {
 		limit = d.route.maxBody()
 		for _, semaphore := range p.semaphoresFor(r, limit, held) {
 			select {
@@ -146,14 +196,14 @@ func (p *usersServer) serveDeployer(
 			}
 		}
 	}
-	if !d.rule.streams && r.ContentLength != 0 {
+	if !d.streams && r.ContentLength != 0 {
 		if err := holdBody(w, r, limit); err != nil {
 			return err
 		}
 	}
 	p.active.Add(1)
 	defer p.active.Done()
-	w, record := p.audited(w, r, path)
+	w, record := p.audited(w, r, path, d.Audit)
 	defer record()
 	p.serve(w, r, version, &d.route, vars)
 	return nil
@@ -169,9 +219,9 @@ func (p *usersServer) semaphoresFor(r *http.Request, limit int64, ofUser chan st
 	return []chan struct{}{ofUser}
 }
 
-// admit returns why a rule does not allow a request.
-func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
-	if r.Header.Get("Upgrade") != "" && !rule.streams && !rule.inTask {
+// admit returns why the route's rule does not allow a request.
+func (d *deployerRoute) admit(who access.Rights, r *http.Request) error {
+	if r.Header.Get("Upgrade") != "" && !d.streams && d.Deployer.Gets != api.OwnTasks {
 		return forAdmins(who, "an upgrade of this connection")
 	}
 	query, err := url.ParseQuery(r.URL.RawQuery)
@@ -179,7 +229,7 @@ func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
 		return apierr.Invalid("read the query: %w", err)
 	}
 	for name := range query {
-		if !slices.Contains(strings.Fields(rule.params), name) {
+		if !slices.Contains(strings.Fields(d.Deployer.Params), name) {
 			return forAdmins(who, "the parameter "+reason.Clip(name, 80))
 		}
 	}

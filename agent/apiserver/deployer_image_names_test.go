@@ -76,7 +76,7 @@ func TestDeployerNamesImages(t *testing.T) {
 		},
 		"deploy": func(stack, image, login string) string {
 			request := deployWithLogin(withImage(stack, "web", image), login)
-			return s.send(t, "POST "+api.Path(api.PathSubmitDeploy, stack), request, "")
+			return s.send(t, "POST "+api.RouteSubmitDeploy.For(stack).Path, request, "")
 		},
 	}
 	stacks := 0
@@ -179,7 +179,7 @@ func TestDeployerKeepsLoginsInTheirRegistry(t *testing.T) {
 	refused("an update", update("", elsewhere, "", ""))
 	refused("an update that the manager resolves", update("/v1.29", "other.example/web:1", "", ""))
 	request := deployWithLogin(withImage("shop", "web", elsewhere), "")
-	refused("a deploy", s.send(t, "POST "+api.Path(api.PathSubmitDeploy, "shop"), request, ""))
+	refused("a deploy", s.send(t, "POST "+api.RouteSubmitDeploy.For("shop").Path, request, ""))
 	if got := s.changed(); got != "" {
 		t.Errorf("the other registry has got a %s", got)
 	}

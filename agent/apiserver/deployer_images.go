@@ -32,11 +32,6 @@ func deployerImageRules() map[string]deployerRule {
 		},
 		"POST /auth": {serve: (*Server).checkDeployersLogin},
 
-		"GET " + api.PathKnownTag:    {params: api.ParamImage, serve: (*Server).knownTag},
-		"POST " + api.PathPlanBuild:  {serve: (*Server).planBuild},
-		"POST " + api.PathBaseImages: {serve: (*Server).provideBases},
-		"POST " + api.PathTagBuild:   {serve: (*Server).tagBuild},
-
 		"POST /images/load":                {params: "quiet", serve: (*Server).loadForDeployer, streams: true},
 		"GET /images/json":                 {params: "all filters", serve: (*Server).listForDeployer},
 		"GET /images/{name...}/json":       {serve: (*Server).inspectForDeployer},

@@ -69,7 +69,7 @@ func (s *Server) checkOwnData(
 	setBody(r, body)
 	r.Header.Del("Accept-Encoding")
 	answer := &limitedBuffer{}
-	ask := s.onNode(api.PathNodeCheck, "it cannot say what it has")
+	ask := s.onNode(api.RouteNodeCheck)
 	if err := ask(ctx, answer, r, vars); err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // deployerRow is a request that deployers may send. Words in angle brackets stand for the objects of a stack.
@@ -192,15 +194,17 @@ func TestDeployerTable(t *testing.T) {
 	}
 
 	for i, rt := range sw.server.routes {
-		_, hasOwnTests := deployerImageRules()[rt.method+" "+rt.path]
+		_, hasOwnTests := deployerImageRules()[rt.Method+" "+rt.Path]
+		if strings.HasPrefix(rt.Path, "/meshswarm/images/") {
+			hasOwnTests = rt.Deployer.Gets != api.Nothing
+		}
 		if !decided[&sw.server.routes[i]] && !hasOwnTests {
-			t.Errorf("%s %s has no row: add it to notForDeployers, or to deployerTable and deployer_routes.go",
-				rt.method, rt.path)
+			t.Errorf("%s %s has no row: add it to notForDeployers, or to deployerTable", rt.Method, rt.Path)
 		}
 	}
 	for key := range deployerRules() {
 		method, path, _ := strings.Cut(key, " ")
-		if rt, _ := sw.server.match(method, path); cmp.Or(rt, &route{}).path != path {
+		if rt, _ := sw.server.match(method, path); cmp.Or(rt, &route{}).Path != path {
 			t.Errorf("the rule %s has no route", key)
 		}
 	}

@@ -19,7 +19,7 @@ func TestDeployerRights(t *testing.T) {
 	n := usersNode(t, fc)
 	_, c := start(t, Config{Node: n})
 	ci := addUser(t, socketOf(c), n, deployerOf("shop"))
-	ci.want(t, "GET "+api.PathSelf, 200, `"Role":"deployer","Logs":true,"Exec":true,"Scope":{"Stacks":["shop"]}`)
+	ci.want(t, "GET "+api.RouteSelf.Path, 200, `"Role":"deployer","Logs":true,"Exec":true,"Scope":{"Stacks":["shop"]}`)
 	ci.want(t, "GET /v1.47/info", 200, `"ControlAvailable":true`)
 	ci.want(t, "GET /_ping?new=1", 403, "the parameter new is for admins")
 	ci.want(t, "GET /containers/json", 403, "ci may only deploy and operate shop, and this is for admins")

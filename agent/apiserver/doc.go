@@ -2,7 +2,8 @@
 // docker command, its client library and every tool for Swarm managers work with it. It also serves meshswarm's own
 // routes below /meshswarm/, whose client is agent/api.
 //
-// One router (router.go) lists all routes. There are four kinds:
+// One router (router.go) has all routes: it lists Docker's, and own_handlers.go attaches handlers to the values of
+// api.Route. There are four kinds:
 //
 //   - Swarm routes (/swarm, /services, /nodes, /tasks, /secrets, /configs) go to agent/manager/control on the leader.
 //     Other managers forward them (forward.go) and, after a change, wait until their own store has caught up, so that
@@ -29,8 +30,8 @@
 //	other releases       old_commands.go refuses old commands; features.go: routes that need a newer swarm
 //	remote users         users_server.go, users_request.go: their port, open while any user has access; viewer.go
 //	                     applies the rules of agent/manager/access; audit.go logs changes
-//	deployers            deployer.go applies the rules of deployer_routes.go; deployer_swarm.go and deployer_nodes.go
-//	                     have the handlers that differ for them
+//	deployers            deployer.go applies the rules of api.Route and deployer_routes.go; deployer_swarm.go and
+//	                     deployer_nodes.go have the handlers that differ for them
 //	deployers' images    deployer_builds.go: building and loading; deployer_images.go: what they see and may name
 //
 // # Reaching into a task

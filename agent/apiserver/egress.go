@@ -16,7 +16,7 @@ import (
 // maxRefusalsAnswer limits what a manager reads from one node.
 const maxRefusalsAnswer = 256 << 10
 
-// serveRefusals answers api.PathNodeRefusals.
+// serveRefusals answers api.RouteNodeRefusals.
 func (s *Server) serveRefusals(_ context.Context, w http.ResponseWriter, r *http.Request) error {
 	return httputils.WriteJSON(w, http.StatusOK, s.ownRefusals(r.URL.Query().Get("service")))
 }
@@ -35,7 +35,7 @@ func (s *Server) askRefusals(
 	if n.ID == s.cfg.Node.Status().NodeID {
 		return s.ownRefusals(serviceID), nil
 	}
-	body, err := s.getFromNode(ctx, n, api.PathNodeRefusals, url.Values{"service": {serviceID}})
+	body, err := s.getFromNode(ctx, n, api.RouteNodeRefusals, url.Values{"service": {serviceID}})
 	if err != nil {
 		return nil, err
 	}

@@ -1,28 +1,14 @@
 package apiserver
 
 import (
-	"slices"
+	"context"
+	"net/http"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
 )
-
-// A misspelt route in the table would never be refused.
-func TestRoutesOfFeaturesExist(t *testing.T) {
-	s, err := New(Config{Socket: "none", Node: &fakeNode{}, Engine: deadEngine(t)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range feature.All() {
-		for _, listed := range slices.Concat(f.Routes, f.NodeRoutes) {
-			if !slices.ContainsFunc(s.routes, func(r route) bool { return r.method+" "+r.path == listed }) {
-				t.Errorf("%s: the router has no %s", f, listed)
-			}
-		}
-	}
-}
 
 // The nodes here have not reported their programs, like one that has just joined. That must not lower the answer.
 func TestClientsGetTheLeadersLevel(t *testing.T) {
@@ -35,6 +21,29 @@ func TestClientsGetTheLeadersLevel(t *testing.T) {
 		want := max(stored, state.Oldest)
 		if got, err := api.New(follower).Level(t.Context()); got != want || err != nil {
 			t.Errorf("got level %d, %v; want %d", got, err, want)
+		}
+	}
+}
+
+func TestRouteIsRefusedWithoutItsFeature(t *testing.T) {
+	fake := newFakeCluster(t)
+	s, _ := start(t, Config{Node: managerNode(fake)})
+	for _, level := range []int{state.Oldest, state.Level} {
+		cluster := fake.store.View().Cluster().Clone()
+		cluster.Level = level
+		fake.change(t, cluster)
+
+		for _, needed := range feature.All() {
+			served := false
+			handler := func(context.Context, http.ResponseWriter, *http.Request, map[string]string) error {
+				served = true
+				return nil
+			}
+			rt := newRoute(api.Route{ServedBy: api.ByLeader, Needs: needed}, handler)
+			err := s.ifSupported(&rt)(t.Context(), nil, nil, nil)
+			if want := needed.At(level); served != want || (err == nil) != want {
+				t.Errorf("a route that needs %s at level %d: served %t, %v; want %t", needed, level, served, err, want)
+			}
 		}
 	}
 }

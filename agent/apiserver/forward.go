@@ -218,7 +218,7 @@ func (f *forwarder) forward(
 	if resp.Header.Get(notLeaderHeader) != "" {
 		return false, nil
 	}
-	if !reads || r.URL.Path == api.PathIndex {
+	if !reads || r.URL.Path == api.RouteIndex.Path {
 		f.catchUp(ctx, c, resp.Header.Get(api.IndexHeader))
 		noteIndex(w, resp.Header.Get(api.IndexHeader))
 	}
@@ -255,7 +255,7 @@ func deposed(ctx context.Context, c control.Cluster, addr string, answered <-cha
 	}
 }
 
-// index answers api.PathIndex with the index of this manager's store and the swarm's level, in headers.
+// index answers api.RouteIndex with the index of this manager's store and the swarm's level, in headers.
 func (f *forwarder) index(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	if c, manager := f.node.Cluster(); manager { // also for a client of the leader itself
 		w.Header().Set(api.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
@@ -275,7 +275,7 @@ func (f *forwarder) caughtUp(next httputils.APIFunc) httputils.APIFunc {
 		if _, manager := f.node.Cluster(); manager && !isForwarded(ctx) {
 			ask, cancel := context.WithTimeout(ctx, managersTimeout)
 			defer cancel()
-			req, err := http.NewRequestWithContext(ask, http.MethodGet, api.PathIndex, http.NoBody)
+			req, err := http.NewRequestWithContext(ask, api.RouteIndex.Method, api.RouteIndex.Path, http.NoBody)
 			if err != nil {
 				return err
 			}

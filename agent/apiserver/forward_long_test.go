@@ -26,11 +26,11 @@ func (slowLeader) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestForwardWaitsForLongRoutes(t *testing.T) {
 	for route, waits := range map[string]bool{
-		"POST " + api.PathVerifyBackups:     true,
-		"POST /v1.51" + api.PathBackups:     true,
-		"DELETE " + api.PathVolumes + "/db": true,
-		"GET /v1.51/services/web/logs":      true,
-		"POST /v1.51/services/create":       false,
+		"POST " + api.RouteVerifyBackups.Path:            true,
+		"POST /v1.51" + api.RouteKeepBackups.Path:        true,
+		"DELETE " + api.RouteRemoveVolume.For("db").Path: true,
+		"GET /v1.51/services/web/logs":                   true,
+		"POST /v1.51/services/create":                    false,
 	} {
 		bubbletest.Test(t, func(t *testing.T) {
 			method, path, _ := strings.Cut(route, " ")

@@ -150,7 +150,7 @@ func TestForward(t *testing.T) {
 		t.Error("the follower did not wait after the removal")
 	}
 	before := rt.calls.Load()
-	if code, _, text := raw(t, socketOf(c), http.MethodGet, api.PathState, ""); code != 200 ||
+	if code, _, text := raw(t, socketOf(c), http.MethodGet, api.RouteState.Path, ""); code != 200 ||
 		!strings.Contains(text, `"SHA256":"`) {
 		t.Errorf("the follower's own state: %d %s", code, text)
 	}

@@ -23,14 +23,6 @@ import (
 // maxBuildInputs limits api.Build.Inputs, in bytes.
 const maxBuildInputs = 128
 
-func (s *Server) addImageRoutes(add func(method, path string, p servedBy, h httputils.APIFunc)) {
-	add(http.MethodGet, "/distribution/{name...}/json", byNode, s.inspectDistribution)
-	add(http.MethodGet, api.PathKnownTag, byNode, s.leader.caughtUp(s.knownTag))
-	add(http.MethodPost, api.PathPlanBuild, byNode, s.leader.caughtUp(s.planBuild))
-	add(http.MethodPost, api.PathBaseImages, byNode, s.provideBases)
-	add(http.MethodPost, api.PathTagBuild, byNode, s.tagBuild)
-}
-
 // readBuild reads and checks the api.Build of a request. For a deployer, it replaces each base by the names that its
 // builder looks for.
 func readBuild(r *http.Request) (b api.Build, _ error) {
@@ -82,7 +74,7 @@ func readDeployBuild(r *http.Request) (api.Build, error) {
 	return b, err
 }
 
-// provideBases answers api.PathBaseImages.
+// provideBases answers api.RouteBaseImages.
 func (s *Server) provideBases(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	b, err := readBuild(r)
 	if err != nil {
@@ -122,7 +114,7 @@ func (s *Server) describeAll(ctx context.Context, names []string) []registry.Dis
 	})
 }
 
-// planBuild answers api.PathPlanBuild.
+// planBuild answers api.RoutePlanBuild.
 func (s *Server) planBuild(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	b, err := readDeployBuild(r)
 	if err != nil {
@@ -181,7 +173,7 @@ func hasBases(build state.ImageBuild, bases []registry.DistributionInspect) bool
 	})
 }
 
-// tagBuild answers api.PathTagBuild.
+// tagBuild answers api.RouteTagBuild.
 func (s *Server) tagBuild(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	b, err := readDeployBuild(r)
 	if err != nil {

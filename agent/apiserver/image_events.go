@@ -42,7 +42,8 @@ func (s *Server) recordImage(ctx context.Context, event api.ImageEvent) error {
 		return err
 	}
 	ctx = context.WithValue(ctx, userKey{}, nil) // the manager vouches for it, not the deployer who has caused it
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, api.PathRecordImage, bytes.NewReader(body))
+	record := api.RouteRecordImage
+	req, err := http.NewRequestWithContext(ctx, record.Method, record.Path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}

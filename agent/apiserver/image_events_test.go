@@ -308,10 +308,10 @@ func TestDeployerBuildsStayInStack(t *testing.T) {
 		}
 	}
 	for name, isVisible := range map[string]bool{own: true, "web:1": false, "meshswarm.alt/shop_eu/web.alt:1": false} {
-		code, answer := s.ci.do(t, "GET "+api.PathKnownTag+"?image="+name, "")
+		code, answer := s.ci.do(t, "GET "+api.RouteKnownTag.Path+"?image="+name, "")
 		if code != http.StatusOK || strings.Contains(answer, "Descriptor") != isVisible {
 			t.Errorf("a deployer asks about %s: %d %s, want an image: %t", name, code, answer, isVisible)
 		}
 	}
-	s.ci.want(t, "POST "+api.PathRecordImage, http.StatusForbidden, "for admins")
+	s.ci.want(t, "POST "+api.RouteRecordImage.Path, http.StatusForbidden, "for admins")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
-// knownTag answers api.PathKnownTag.
+// knownTag answers api.RouteKnownTag.
 func (s *Server) knownTag(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	name := r.URL.Query().Get(api.ParamImage)
 	if _, err := reference.ParseNormalizedNamed(name); err != nil {

@@ -45,7 +45,7 @@ func TestMoveIngress(t *testing.T) {
 	fc.change(t, stuck)
 	move := func(subnet string, status int, says string) {
 		t.Helper()
-		code, _, text := raw(t, socketOf(c), http.MethodPost, api.PathMoveIngress+"?subnet="+subnet, "")
+		code, _, text := raw(t, socketOf(c), http.MethodPost, api.RouteMoveIngress.Path+"?subnet="+subnet, "")
 		if code != status || !strings.Contains(text, says) {
 			t.Errorf("to %q: %d %s, want %d %s", subnet, code, text, status, says)
 		}

@@ -19,7 +19,7 @@ import (
 // searchAnswerTime is how long another node may take to accept a search.
 const searchAnswerTime = 10 * time.Second
 
-// searchLogs answers api.PathLogs and PathStackLogs on any manager, even without a leader.
+// searchLogs answers api.RouteLogs and api.RouteStackLogs on any manager, even without a leader.
 func (s *Server) searchLogs(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	q, err := logs.ParseQuery(vars["name"], r.URL.Query())
 	if err != nil {
@@ -33,7 +33,7 @@ func (s *Server) searchLogs(ctx context.Context, w http.ResponseWriter, r *http.
 	return streamLogs(w, func(out *logs.Writer) error { return search.Run(ctx, out) })
 }
 
-// serveNodeLogs answers api.PathNodeLogs.
+// serveNodeLogs answers api.RouteNodeLogs.
 func (s *Server) serveNodeLogs(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	q, err := logs.ParseQuery(r.URL.Query().Get("stack"), r.URL.Query())
 	if err != nil {
@@ -74,17 +74,19 @@ func (s *Server) askForLogs(ctx context.Context, n *state.Node, q logs.Query) (i
 	if q.StackID != nil {
 		query.Set("stack-id", *q.StackID)
 	}
-	return s.getFromNode(ctx, n, api.PathNodeLogs, query)
+	return s.getFromNode(ctx, n, api.RouteNodeLogs, query)
 }
 
-// getFromNode returns the body of another node's answer for a path below api.PathNode.
-func (s *Server) getFromNode(ctx context.Context, n *state.Node, path string, query url.Values) (io.ReadCloser, error) {
+// getFromNode returns the body of another node's answer to a route of its port in the mesh.
+func (s *Server) getFromNode(
+	ctx context.Context, n *state.Node, route *api.Route, query url.Values,
+) (io.ReadCloser, error) {
 	m, _ := s.cfg.Member()
 	if m.Dialer == nil {
 		return nil, apierr.Unavailable("this node is in no swarm")
 	}
-	path = path[len(api.PathNode):]
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://node"+path+"?"+query.Encode(), nil)
+	url := "http://node" + route.MeshPath() + "?" + query.Encode()
+	request, err := http.NewRequestWithContext(ctx, route.Method, url, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ const (
 	maxManagerProbe     = 4 << 10
 )
 
-// probeManagers answers api.PathManagers: which voting managers run, and how well they keep up. It needs neither a
+// probeManagers answers api.RouteManagers: which voting managers run, and how well they keep up. It needs neither a
 // leader nor a store. To another manager, it describes only this one.
 func (s *Server) probeManagers(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	st := s.cfg.Node.Status()
@@ -58,8 +58,8 @@ func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) ap
 	// A starved manager must not take its own delay for the absence of the others.
 	ctx, cancel := lag.Process.WithTimeout(ctx, managerProbeTimeout)
 	defer cancel()
-	url := "https://" + m.Addr + ForwardPrefix + api.PathManagers
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	url := "https://" + m.Addr + ForwardPrefix + api.RouteManagers.Path
+	req, err := http.NewRequestWithContext(ctx, api.RouteManagers.Method, url, nil)
 	if err != nil || m.Addr == "" {
 		return silent
 	}

@@ -22,7 +22,7 @@ const taskCheck = 2 * time.Second
 // one of the tasks, through the task proxy. So it reaches nothing but tasks.
 type networkProxy struct{ s *Server }
 
-// resolve answers api.PathResolve.
+// resolve answers api.RouteResolve.
 func (p networkProxy) resolve(_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	_, v, err := p.s.backend.View()
 	if err != nil {

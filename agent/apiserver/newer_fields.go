@@ -21,7 +21,7 @@ import (
 // does: many clients send such fields.
 func (s *Server) withNewerFields(rt *route, next httputils.APIFunc) httputils.APIFunc {
 	var translate func([]byte) ([]byte, error)
-	switch rt.method + " " + rt.path {
+	switch rt.Method + " " + rt.Path {
 	case "POST /services/create", "POST /services/{id}/update":
 		translate = swapAsLabels
 	case "POST /containers/create":
@@ -30,7 +30,7 @@ func (s *Server) withNewerFields(rt *route, next httputils.APIFunc) httputils.AP
 		return next
 	}
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-		if rt.path == "/containers/create" && vars["version"] == "" {
+		if rt.Path == "/containers/create" && vars["version"] == "" {
 			if p, err := s.engine.ping(ctx); err == nil && !versions.LessThan(p.version, umaskVersion) {
 				return next(ctx, w, r, vars) // the engine reads it in its own version
 			}

@@ -70,7 +70,7 @@ func TestWorkerLogByName(t *testing.T) {
 	for name, want := range map[string]bool{"self": true, "node2": true, "id2": true, "node1": false} {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
-		err := s.onNode(api.PathNodeLog, "")(t.Context(), w, r, map[string]string{"id": name})
+		err := s.onNode(api.RouteNodeLog)(t.Context(), w, r, map[string]string{"id": name})
 		if (w.Body.String() == "one\n") != want || (err == nil) != want {
 			t.Errorf("%s: %q, %v", name, w.Body, err)
 		}

@@ -44,9 +44,6 @@ func (s *Server) serveProgram(ctx context.Context, w http.ResponseWriter, r *htt
 }
 
 func (s *Server) serveUpgrade(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
-	if r.Method != http.MethodPost {
-		return apierr.NoPage()
-	}
 	if s.cfg.Upgrader == nil {
 		return errNoUpgrader
 	}

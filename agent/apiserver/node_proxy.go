@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/server/httputils"
@@ -15,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // lingerTime is how long a client may go on uploading after its import has been answered.
@@ -33,47 +31,25 @@ func linger(w http.ResponseWriter, r *http.Request) (done func()) {
 	}
 }
 
-// nodeHandler answers a request about this node itself.
-type nodeHandler func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
-
-// nodeHandler returns the handler of a route below api.PathNode, nil if there is none. A node serves the same
-// routes to managers without that prefix, beside the task proxy.
-func (s *Server) nodeHandler(path string) nodeHandler {
-	switch path {
-	case api.PathNodeLog:
-		return s.serveLog
-	case api.PathNodeLogs:
-		return s.serveNodeLogs
-	case api.PathNodeRefusals:
-		return s.serveRefusals
-	case api.PathNodeAudit:
-		return s.serveAudit
-	case api.PathNodeProgram:
-		return s.serveProgram
-	case api.PathNodeUpgrade:
-		return s.serveUpgrade
-	case api.PathNodeCheck:
-		return s.serveCheck
-	case api.PathNodeDoctor:
-		return s.serveDoctor
-	case api.PathNodeDF:
-		return s.serveDiskUsage
-	case api.PathNodeRehearse:
-		return s.serveRehearse
-	case api.PathNodePrune:
-		return s.servePrune
-	case api.PathNodeExport, api.PathNodeImport:
-		return func(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
-			if m, _ := s.cfg.Member(); m.VolumeArchive != nil {
-				return m.VolumeArchive(ctx, w, r)
-			}
-			return apierr.Unavailable("this node is in no swarm")
+// meshRoute returns the route of a request at this node's port in the mesh, or nil if it is not about the node itself.
+func (s *Server) meshRoute(r *http.Request) *api.Route {
+	for route := range s.nodeHandlers {
+		if route.Method == r.Method && route.MeshPath() == r.URL.Path {
+			return route
 		}
 	}
 	return nil
 }
 
-// serveCheck answers api.PathNodeCheck.
+// serveArchive answers api.RouteNodeExport and api.RouteNodeImport.
+func (s *Server) serveArchive(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+	if m, _ := s.cfg.Member(); m.VolumeArchive != nil {
+		return m.VolumeArchive(ctx, w, r)
+	}
+	return apierr.Unavailable("this node is in no swarm")
+}
+
+// serveCheck answers api.RouteNodeCheck.
 func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	var check state.NodeCheck
 	if err := jsonbody.Decode(r.Body, api.MaxCheck, &check); err != nil {
@@ -91,7 +67,7 @@ func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.
 	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
-// serveDoctor answers api.PathNodeDoctor.
+// serveDoctor answers api.RouteNodeDoctor.
 func (s *Server) serveDoctor(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
 	if s.cfg.Doctor == nil {
 		return apierr.Unavailable("this node was not started by `meshswarm up`, and cannot check its machine")
@@ -103,34 +79,34 @@ func (s *Server) serveDoctor(ctx context.Context, w http.ResponseWriter, _ *http
 	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
-// onNode returns a handler that passes a request for path to the node {id}. The ID "self" needs no manager and no
-// swarm. ifDown ends the error for a node that is down.
-func (s *Server) onNode(path, ifDown string) httputils.APIFunc {
+// onNode returns a handler that passes a request to the node {id}. The ID "self" needs no manager and no swarm.
+func (s *Server) onNode(route *api.Route) httputils.APIFunc {
+	serveHere := s.nodeHandlers[route]
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if vars["id"] == "self" {
-			return s.nodeHandler(path)(ctx, w, r)
+			return serveHere(ctx, w, r)
 		}
 		_, v, err := s.backend.View()
 		if st := s.cfg.Node.Status(); err != nil && (vars["id"] == st.Hostname || vars["id"] == st.NodeID) {
-			return s.nodeHandler(path)(ctx, w, r) // a worker knows only itself
+			return serveHere(ctx, w, r) // a worker knows only itself
 		}
 		if err != nil {
 			return err
 		}
 		m, _ := s.cfg.Member()
-		needed := feature.OfNodeRoute(r.Method, path)
+		needed := route.Needs
 		switch n, err := control.FindWorkingNode(v, vars["id"]); {
 		case err != nil:
 			return err
 		case n.ID == s.cfg.Node.Status().NodeID:
-			return s.nodeHandler(path)(ctx, w, r)
+			return serveHere(ctx, w, r)
 		case n.Status.State == swarm.NodeStateDown || m.Dialer == nil:
-			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
-		case needed != feature.Base && !needed.At(state.ProgramOf(n.Description).Level):
+			return apierr.Unavailable("node %s is down: %s", n.Name(), route.IfDown)
+		case needed != nil && !needed.At(state.ProgramOf(n.Description).Level):
 			return apierr.NotSupported("%s needs %s on node %s: run `meshswarm upgrade`", needed, needed.Release(),
 				n.Name())
 		default:
-			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, api.PathNode))
+			return proxyToNode(w, r, m.Dialer, n, route.MeshPath())
 		}
 	}
 }

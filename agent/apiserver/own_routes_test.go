@@ -3,62 +3,25 @@ package apiserver
 import (
 	"io"
 	"net/http"
-	"net/http/httptest"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/volume"
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// ownRoutes returns the routes below /meshswarm/ by method and path, each with the least role that may call it.
-func ownRoutes(s *Server) map[string]string {
-	all := map[string]string{}
-	for _, rt := range s.routes {
-		if !strings.HasPrefix(rt.path, "/meshswarm/") {
-			continue
-		}
-		role := access.Viewer
-		request := httptest.NewRequest(rt.method, "/", nil)
-		if _, err := access.Admit(access.Rights{Role: role, Logs: true}, request, rt.path, ""); err != nil {
-			role = access.Admin
-		}
-		all[rt.method+" "+rt.path] = role
-	}
-	return all
-}
-
-// TestOwnRoutesAreDocumented: docs/reference/api.md lists the own routes and no others, and says who may call them.
-func TestOwnRoutesAreDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/api.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented := map[string]string{}
-	rows := regexp.MustCompile("(?m)^\\| (.+?) \\| `(/.+?)` \\| (\\w+)")
-	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
-		for method := range strings.SplitSeq(row[1], ", ") {
-			documented[method+" "+row[2]] = row[3]
-		}
-	}
-	s, _ := start(t, Config{Node: &fakeNode{}})
-	if diff := cmp.Diff(documented, ownRoutes(s)); diff != "" {
-		t.Errorf("docs/reference/api.md (-) is not what the server has (+):\n%s", diff)
-	}
-}
-
 // TestOwnClientRequests: the client has a method for each own route, which sends what released nodes understand.
 func TestOwnClientRequests(t *testing.T) {
 	s, node := start(t, Config{Node: &fakeNode{}})
-	missing, ctx := ownRoutes(s), t.Context()
+	ctx, missing := t.Context(), map[string]bool{}
+	for _, rt := range s.ownRoutes() {
+		missing[rt.String()] = true
+	}
 	var sent string
 	c := api.Client{Node: node, Send: func(r *http.Request) (*http.Response, error) {
 		sent = r.Method + " " + strings.TrimPrefix(r.URL.RequestURI(), "/meshswarm")
@@ -67,7 +30,7 @@ func TestOwnClientRequests(t *testing.T) {
 			sent = strings.TrimSpace(sent + " " + string(body))
 		}
 		if rt, _ := s.match(r.Method, r.URL.Path); rt != nil {
-			delete(missing, rt.method+" "+rt.path)
+			delete(missing, rt.Method+" "+rt.Path)
 		} else {
 			t.Errorf("%s has no route", sent)
 		}
@@ -199,9 +162,9 @@ func TestOwnClientRequests(t *testing.T) {
 	if !strings.HasPrefix(sent, `POST /access/create {"Name":"ada"`) {
 		t.Errorf("sent %s", sent)
 	}
-	delete(missing, "POST "+api.PathRecordImage) // only managers call it
+	delete(missing, api.RouteRecordImage.String()) // only managers call it
 	for route := range missing {
-		if !strings.HasSuffix(route, api.PathTask) { // the client's own tests have it
+		if !strings.HasSuffix(route, api.RouteTaskGet.Path) { // the client's own tests have it
 			t.Errorf("the client has no method for %s", route)
 		}
 	}

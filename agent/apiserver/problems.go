@@ -37,7 +37,7 @@ func (l loopback) RoundTrip(r *http.Request) (*http.Response, error) {
 	version, path := splitVersion(r.URL.Path)
 	rt, vars := l.server.match(r.Method, path)
 	if rt == nil {
-		rt = &route{path: "unknown", handler: pageNotFound}
+		rt = unlisted("unknown", pageNotFound)
 	}
 	r = r.Clone(r.Context())
 	if r.Body == nil {

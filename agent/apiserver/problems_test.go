@@ -50,7 +50,7 @@ func TestWebhooks(t *testing.T) {
 	refused(add("ops0", address), "already")
 	refused(add("more", address), "limit")
 	refused(own.RemoveWebhook(t.Context(), "more"), "there is no webhook more")
-	for _, path := range []string{api.PathWebhooks, api.PathStats, "/swarm"} {
+	for _, path := range []string{api.RouteWebhooks.Path, api.RouteStats.Path, "/swarm"} {
 		if code, _, text := raw(t, socketOf(c), "GET", path, ""); code != 200 || strings.Contains(text, "example.com") {
 			t.Errorf("%s: %d %s", path, code, text)
 		}

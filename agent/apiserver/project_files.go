@@ -51,7 +51,7 @@ func (s *Server) projectArchive(ctx context.Context, r *http.Request, id string)
 	}, nil
 }
 
-// listProjectFiles answers GET api.PathSecretFiles.
+// listProjectFiles answers api.RouteSecretFiles.
 func (s *Server) listProjectFiles(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
@@ -71,7 +71,7 @@ func (s *Server) listProjectFiles(
 	return httputils.WriteJSON(w, http.StatusOK, files)
 }
 
-// readProjectFiles answers POST api.PathSecretFiles.
+// readProjectFiles answers api.RouteReadSecretFiles.
 func (s *Server) readProjectFiles(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {

@@ -15,7 +15,7 @@ import (
 // rehearsalPulse is the time between the empty lines that keep proxies from closing the connection of a rehearsal.
 const rehearsalPulse = 15 * time.Second
 
-// verifyBackups answers api.PathVerifyBackups on the leader.
+// verifyBackups answers api.RouteVerifyBackups on the leader.
 func (s *Server) verifyBackups(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	c, _, err := s.backend.View()
 	if err != nil {
@@ -56,7 +56,7 @@ func (s *Server) verifyBackups(ctx context.Context, w http.ResponseWriter, _ *ht
 	return nil
 }
 
-// serveRehearse answers api.PathNodeRehearse.
+// serveRehearse answers api.RouteNodeRehearse.
 func (s *Server) serveRehearse(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	m, _ := s.cfg.Member()
 	if m.Rehearse == nil {

@@ -31,9 +31,9 @@ func TestReleasedRoutes(t *testing.T) {
 	}
 	routes := map[string]string{}
 	for _, r := range s.routes {
-		routes[r.method+" "+r.path] = ""
+		routes[r.Method+" "+r.Path] = ""
 	}
-	if s.fallback("GET", "/images/json").path == "engine" {
+	if s.fallback("GET", "/images/json").Path == "engine" {
 		routes["any other path"] = "the engine answers"
 	}
 	for removed, r := range removedRoutes {
@@ -68,14 +68,14 @@ func TestReleasedAuditActions(t *testing.T) {
 	}
 	today := map[string]string{}
 	for _, r := range s.routes {
-		if r.method == http.MethodGet || r.method == http.MethodHead || strings.Contains(r.path, "...") ||
-			!strings.HasPrefix(r.path, "/") {
+		if r.Method == http.MethodGet || r.Method == http.MethodHead || strings.Contains(r.Path, "...") ||
+			!strings.HasPrefix(r.Path, "/") {
 			continue
 		}
-		path := regexp.MustCompile(`\{.*?\}`).ReplaceAllString(r.path, "NAME")
-		kind, verb, _ := describeChange(httptest.NewRequest(r.method, path, nil), path)
-		if action := strings.TrimSpace(kind + " " + verb); !slices.Contains(changesNothing, action) {
-			today[r.method+" "+r.path] = action
+		path := regexp.MustCompile(`\{.*?\}`).ReplaceAllString(r.Path, "NAME")
+		kind, verb, _ := describeChange(httptest.NewRequest(r.Method, path, nil), path, r.Audit)
+		if action := strings.TrimSpace(kind + " " + verb); !r.Audit.Skip && !slices.Contains(changesNothing, action) {
+			today[r.Method+" "+r.Path] = action
 		}
 	}
 	for removed, r := range removedRoutes {

@@ -18,31 +18,29 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
-	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// servedBy is where a route is served.
-type servedBy int
-
-const (
-	byNode   servedBy = iota // this node, whatever its role
-	byLeader                 // the leader; other managers forward the request
-	byEither                 // the handler decides: networks and volumes are the swarm's or the engine's
-)
-
-// route is one method and path of the API. A segment in braces matches any one segment; with dots before the closing
-// brace, one or more.
+// route is a route with its handler. Docker's routes are described like our own, apart from the rules for users.
 type route struct {
-	method, path string
-	pattern      func() *mux.Route // compiled at its first use: all of them take half a megabyte
-	servedBy     servedBy
-	handler      httputils.APIFunc
+	api.Route
+	pattern func() *mux.Route // compiled at its first use: all of them take half a megabyte
+	handler httputils.APIFunc
 }
 
-// localSwarmPaths are the swarm routes about this node's own membership.
-var localSwarmPaths = map[string]bool{
-	"/swarm/init": true, "/swarm/join": true, "/swarm/leave": true, "/swarm/unlock": true,
+func newRoute(r api.Route, handler httputils.APIFunc) route {
+	lazy := sync.OnceValue(func() *mux.Route { return pattern(r.Method, r.Path) })
+	return route{Route: r, pattern: lazy, handler: handler}
+}
+
+// unlisted returns a route for requests that match no pattern. The metrics count them under name.
+func unlisted(name string, handler httputils.APIFunc) *route {
+	return &route{Route: api.Route{Path: name}, handler: handler}
+}
+
+// mayBeForwarded reports whether the route is also served to other managers.
+func (r *route) mayBeForwarded() bool {
+	return r.ServedBy == api.ByLeader || r.ServedBy == api.ByEither
 }
 
 // swarmRoots are never proxied to the engine: a path that the swarm router does not have is not found.
@@ -51,98 +49,52 @@ var swarmRoots = map[string]bool{
 	"meshswarm": true,
 }
 
-// publishing are the routes that may request a port that a container has just released.
-var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true, api.PathSubmitDeploy: true}
-
-// recordsUser are the routes that store who has called them.
-var recordsUser = map[string]bool{api.PathSubmitDeploy: true, api.PathAddUser: true}
-
-func (s *Server) allRoutes() []route {
+// dockerRoutes returns the routes of Docker's API that are not left to the engine.
+func (s *Server) dockerRoutes() []route {
 	var out []route
-	add := func(method, path string, p servedBy, h httputils.APIFunc) {
-		lazy := sync.OnceValue(func() *mux.Route { return pattern(method, path) })
-		out = append(out, route{method: method, path: path, pattern: lazy, servedBy: p, handler: h})
-	}
-	for _, r := range s.backend.Routes() {
-		p := byLeader
-		if localSwarmPaths[r.Path()] {
-			p = byNode
+	for _, r := range s.backend.DockerRoutes() {
+		described := api.Route{Method: r.Method(), Path: r.Path(), ServedBy: api.ByLeader}
+		switch r.Path() {
+		case "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/unlock": // about this node's own membership
+			described.ServedBy = api.ByNode
+			described.SocketOnly = true
+		case "/services/create", "/services/{id}/update":
+			described.Publishes = true
 		}
-		add(r.Method(), r.Path(), p, r.Handler())
+		out = append(out, newRoute(described, r.Handler()))
 	}
-	add(http.MethodHead, "/_ping", byNode, s.ping)
-	add(http.MethodGet, "/_ping", byNode, s.ping)
-	add(http.MethodGet, "/version", byNode, s.getVersion)
-	add(http.MethodGet, "/info", byNode, s.getInfo)
-	add(http.MethodGet, "/events", byNode, s.getEvents)
-	add(http.MethodGet, "/networks", byEither, s.listNetworks)
-	add(http.MethodGet, "/networks/", byEither, s.listNetworks) // the only path that Docker also accepts with a slash
-	add(http.MethodGet, "/networks/{id}", byEither, s.inspectNetwork)
-	add(http.MethodPost, "/networks/create", byEither, s.createNetwork)
-	add(http.MethodPost, "/networks/prune", byEither, s.pruneNetworks)
-	add(http.MethodPost, "/networks/{id}/connect", byEither, s.containers.connectNetwork)
-	add(http.MethodPost, "/networks/{id}/disconnect", byEither, s.containers.connectNetwork)
-	add(http.MethodDelete, "/networks/{id}", byEither, s.deleteNetwork)
-	add(http.MethodGet, "/containers/json", byNode, s.containers.listContainers)
-	add(http.MethodPost, "/containers/create", byNode, s.containers.createContainer)
-	add(http.MethodGet, "/containers/{id}/json", byNode, s.containers.inspectContainer)
-	add(http.MethodGet, "/containers/{id}/stats", byNode, s.containers.containerStats)
-	add(http.MethodPost, "/containers/{id}/start", byNode, s.containers.startContainer)
-	add(http.MethodPost, "/containers/{id}/restart", byNode, s.containers.restartContainer)
-	add(http.MethodDelete, "/containers/{id}", byNode, s.deleteContainer)
-	add(http.MethodGet, "/volumes", byEither, s.listVolumes)
-	add(http.MethodPost, "/volumes/create", byEither, s.createVolume)
-	add(http.MethodPost, "/volumes/prune", byNode, s.pruneVolumes)
-	add(http.MethodGet, "/volumes/{name}", byEither, s.inspectVolume)
-	add(http.MethodPut, "/volumes/{name}", byEither, s.updateVolume)
-	add(http.MethodDelete, "/volumes/{name}", byEither, s.deleteVolume)
-	s.addImageRoutes(add)
-	add(http.MethodPost, api.PathDown, byNode, s.down)
-	add(http.MethodGet, api.PathMachine, byNode, s.describeMachine)
-	add(http.MethodGet, api.PathPeers, byNode, s.probePeers)
-	add(http.MethodGet, api.PathManagers, byEither, s.probeManagers)
-	add(http.MethodGet, api.PathStats, byNode, s.getStats)
-	add(http.MethodGet, api.PathServiceStats, byNode, s.serviceStats)
-	add(http.MethodGet, api.PathNodeStats, byNode, s.nodeStats)
-	add(http.MethodGet, api.PathMetrics, byNode, s.swarmMetrics)
-	add(http.MethodGet, api.PathLogs, byNode, s.leader.caughtUp(s.searchLogs))
-	add(http.MethodGet, api.PathStackLogs, byNode, s.leader.caughtUp(s.searchLogs))
-	addNodeRoutes(func(method, path, ifDown string) { add(method, path, byNode, s.onNode(path, ifDown)) })
-	add(http.MethodGet, api.PathSelf, byNode, s.describeCaller)
-	add(http.MethodGet, api.PathAuthority, byNode, s.probeCA)
-	add(http.MethodGet, api.PathEngine, byNode, s.engineAddr)
-	add(http.MethodPost, api.PathBackup, byNode, s.leader.caughtUp(s.backup))
-	add(http.MethodPost, api.PathVerifyBackups, byLeader, s.verifyBackups)
-	add(http.MethodGet, api.PathSnapshots, byNode, s.leader.caughtUp(snapshotRoutes{s}.list))
-	add(http.MethodPost, api.PathSnapshot, byNode, snapshotRoutes{s}.read)
-	add(http.MethodGet, api.PathSecretFiles, byNode, s.leader.caughtUp(s.listProjectFiles))
-	add(http.MethodPost, api.PathSecretFiles, byNode, s.readProjectFiles)
-	add(http.MethodGet, api.PathIndex, byLeader, s.leader.index)
-	add(http.MethodPost, api.PathDryRun, byEither, s.dryRun)
-	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut} {
-		add(method, api.PathTask, byNode, s.proxyTask)
-	}
-	add(http.MethodGet, api.PathResolve, byEither, networkProxy{s}.resolve)
-	add(http.MethodGet, api.PathState, byNode, s.digest)
-	return out
-}
 
-// addNodeRoutes passes the routes that a manager hands on to any node to onNode, with the text for Server.onNode.
-func addNodeRoutes(onNode func(method, path, ifDown string)) {
-	const upgradeLater = "upgrade it when it is back"
-	onNode(http.MethodGet, api.PathNodeLog, `its log is the file "log" in its data directory`)
-	onNode(http.MethodGet, api.PathNodeAudit,
-		"its entries are in the file "+access.AuditFile+" in its data directory")
-	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
-		onNode(method, api.PathNodeProgram, upgradeLater)
+	add := func(method, path string, by api.Server, handler httputils.APIFunc) {
+		out = append(out, newRoute(api.Route{Method: method, Path: path, ServedBy: by}, handler))
 	}
-	onNode(http.MethodPost, api.PathNodeUpgrade, upgradeLater)
-	onNode(http.MethodPost, api.PathNodeExport, "its volumes cannot be read")
-	onNode(http.MethodPut, api.PathNodeImport, "choose another one with --node")
-	onNode(http.MethodPost, api.PathNodeCheck, "it cannot say what it has")
-	onNode(http.MethodGet, api.PathNodeDoctor, "it cannot check its machine")
-	onNode(http.MethodGet, api.PathNodeDF, "it cannot measure its disk")
-	onNode(http.MethodPost, api.PathNodePrune, "nothing can be removed there")
+	add(http.MethodHead, "/_ping", api.ByNode, s.ping)
+	add(http.MethodGet, "/_ping", api.ByNode, s.ping)
+	add(http.MethodGet, "/version", api.ByNode, s.getVersion)
+	add(http.MethodGet, "/info", api.ByNode, s.getInfo)
+	add(http.MethodGet, "/events", api.ByNode, s.getEvents)
+	add(http.MethodGet, "/networks", api.ByEither, s.listNetworks)
+	add(http.MethodGet, "/networks/", api.ByEither, s.listNetworks) // Docker accepts a slash only here
+	add(http.MethodGet, "/networks/{id}", api.ByEither, s.inspectNetwork)
+	add(http.MethodPost, "/networks/create", api.ByEither, s.createNetwork)
+	add(http.MethodPost, "/networks/prune", api.ByEither, s.pruneNetworks)
+	add(http.MethodPost, "/networks/{id}/connect", api.ByEither, s.containers.connectNetwork)
+	add(http.MethodPost, "/networks/{id}/disconnect", api.ByEither, s.containers.connectNetwork)
+	add(http.MethodDelete, "/networks/{id}", api.ByEither, s.deleteNetwork)
+	add(http.MethodGet, "/containers/json", api.ByNode, s.containers.listContainers)
+	add(http.MethodPost, "/containers/create", api.ByNode, s.containers.createContainer)
+	add(http.MethodGet, "/containers/{id}/json", api.ByNode, s.containers.inspectContainer)
+	add(http.MethodGet, "/containers/{id}/stats", api.ByNode, s.containers.containerStats)
+	add(http.MethodPost, "/containers/{id}/start", api.ByNode, s.containers.startContainer)
+	add(http.MethodPost, "/containers/{id}/restart", api.ByNode, s.containers.restartContainer)
+	add(http.MethodDelete, "/containers/{id}", api.ByNode, s.deleteContainer)
+	add(http.MethodGet, "/volumes", api.ByEither, s.listVolumes)
+	add(http.MethodPost, "/volumes/create", api.ByEither, s.createVolume)
+	add(http.MethodPost, "/volumes/prune", api.ByNode, s.pruneVolumes)
+	add(http.MethodGet, "/volumes/{name}", api.ByEither, s.inspectVolume)
+	add(http.MethodPut, "/volumes/{name}", api.ByEither, s.updateVolume)
+	add(http.MethodDelete, "/volumes/{name}", api.ByEither, s.deleteVolume)
+	add(http.MethodGet, "/distribution/{name...}/json", api.ByNode, s.inspectDistribution)
+	return out
 }
 
 // segments keeps the empty segment after a trailing slash, because Docker's clients distinguish these paths.
@@ -166,8 +118,8 @@ func (s *Server) match(method, path string) (*route, map[string]string) {
 
 // matches reports whether a request is for the route, and if so adds the values of its variables to vars.
 func (r *route) matches(method, path string, vars map[string]string) bool {
-	fixed, _, _ := strings.Cut(r.path, "{")
-	if r.method != method || !strings.HasPrefix(path, fixed) {
+	fixed, _, _ := strings.Cut(r.Path, "{")
+	if r.Method != method || !strings.HasPrefix(path, fixed) {
 		return false
 	}
 	var found mux.RouteMatch
@@ -203,7 +155,7 @@ func (s *Server) serveSocket(w http.ResponseWriter, r *http.Request) {
 	if rt == nil {
 		rt = s.fallback(r.Method, path)
 	}
-	w, record := s.audited(w, r, path)
+	w, record := s.audited(w, r, path, rt.Audit)
 	defer record()
 	s.serve(w, r, version, rt, vars)
 }
@@ -216,8 +168,8 @@ func (s *Server) serveForwarded(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get(deployerHeader) != "" {
 		r, rt = s.forwardedDeployer(r, path)
 	}
-	if rt == nil || rt.servedBy == byNode {
-		rt = &route{path: "unknown", handler: pageNotFound}
+	if rt == nil || !rt.mayBeForwarded() {
+		rt = unlisted("unknown", pageNotFound)
 	}
 	s.serve(&indexWriter{ResponseWriter: w, server: s}, r, version, rt, vars)
 }
@@ -225,27 +177,27 @@ func (s *Server) serveForwarded(w http.ResponseWriter, r *http.Request) {
 // fallback returns the route for a path that the router does not list: the engine's, unless it is below swarmRoots.
 func (s *Server) fallback(method, path string) *route {
 	if swarmRoots[segments(path)[0]] {
-		return &route{path: "unknown", handler: pageNotFound}
+		return unlisted("unknown", pageNotFound)
 	}
 	switch path {
 	case "/build":
-		return &route{path: "engine", handler: s.recordingBuild(s.build)}
+		return unlisted("engine", s.recordingBuild(s.build))
 	case "/build/prune":
-		return &route{path: "engine", handler: s.pruneBuilds}
+		return unlisted("engine", s.pruneBuilds)
 	case "/images/prune":
-		return &route{path: "engine", handler: s.pruneImages}
+		return unlisted("engine", s.pruneImages)
 	}
 	if h := s.imageHandler(method, path); h != nil {
-		return &route{path: "engine", handler: h}
+		return unlisted("engine", h)
 	}
-	return &route{path: "engine", handler: s.engine.proxy}
+	return unlisted("engine", s.engine.proxy)
 }
 
 func pageNotFound(context.Context, http.ResponseWriter, *http.Request, map[string]string) error {
 	return apierr.NoPage()
 }
 
-// serve runs a matched route where its servedBy says, within the limits for bodies, and writes any error as Docker
+// serve runs a matched route where its ServedBy says, within the limits for bodies, and writes any error as Docker
 // does.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, rt *route, vars map[string]string) {
 	start := time.Now()
@@ -254,18 +206,18 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		vars["version"] = version
 	}
 	handler := s.ifSupported(rt)
-	switch rt.servedBy {
-	case byLeader:
+	switch rt.ServedBy {
+	case api.ByLeader:
 		handler = s.leader.viaLeader(handler)
-		if publishing[rt.path] {
+		if rt.Publishes {
 			handler = s.containers.afterExits(handler)
 		}
-		if recordsUser[rt.path] && !isForwarded(r.Context()) {
+		if rt.RecordsUser && !isForwarded(r.Context()) {
 			e := callerEntry(r)
 			query := url.Values{api.ParamUser: {e.Who}, api.ParamVia: {e.Via}, api.ParamAddr: {e.From}}
 			r.URL.RawQuery = query.Encode()
 		}
-	case byEither:
+	case api.ByEither:
 		handler = s.leader.caughtUp(handler)
 	}
 
@@ -274,10 +226,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	rw.onAnswer = body.answers
 	err := body.admit(rt, r)
 
-	if rt.isArchive() {
+	if rt.Body == api.ArchiveBody {
 		defer linger(w, r)()
 	}
-	forSwarm := rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]
+	forSwarm := rt.mayBeForwarded() || swarmRoots[segments(rt.Path)[0]]
 	if forSwarm && !rt.isStream(r) {
 		s.eventBuffer.Refresh(r.Context())
 	}
@@ -293,7 +245,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	if rw.code == 0 {
 		rw.WriteHeader(http.StatusOK)
 	}
-	s.metrics.observe(rt.path, rw.code, start)
+	s.metrics.observe(rt.Path, rw.code, start)
 	s.log.Debug("answered", "method", r.Method, "path", r.URL.Path, "code", rw.code, "dur", time.Since(start))
 	if rw.flushed && rw.code != http.StatusSwitchingProtocols && r.Context().Err() != nil {
 		panic(http.ErrAbortHandler) // the agent ends, and a stream with a proper end would seem complete

@@ -108,12 +108,12 @@ type Member struct {
 	Backup func(v state.View, how []byte, w io.Writer) error
 	// Stats returns what this node's manager has measured, nil while it starts.
 	Stats func() StatsSource
-	// VolumeArchive answers api.PathNodeExport and PathNodeImport.
+	// VolumeArchive answers api.RouteNodeExport and RouteNodeImport.
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
-	// Verifier answers api.PathVerifyBackups, and Rehearse api.PathNodeRehearse.
+	// Verifier answers api.RouteVerifyBackups, and Rehearse api.RouteNodeRehearse.
 	Verifier *keeper.Verifier
 	Rehearse func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
-	// Check answers api.PathNodeCheck.
+	// Check answers api.RouteNodeCheck.
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
 	// Space measures and frees the node's disks.
 	Space *diskspace.Keeper
@@ -158,6 +158,7 @@ type Server struct {
 	bodies    bodyRoom
 	// deployerRoutes are the routes that deployers may use.
 	deployerRoutes []deployerRoute
+	nodeHandlers   map[*api.Route]nodeHandler
 }
 
 // New checks the configuration. It does not open anything.
@@ -231,7 +232,8 @@ func New(cfg Config) (*Server, error) {
 		control.AuditDeploys(s.backend, s.appendAudit)
 	}
 	s.eventBuffer = swarmevents.NewBuffer(s.managerStore, cfg.Now())
-	s.routes = s.allRoutes()
+	s.nodeHandlers = s.allNodeHandlers()
+	s.routes = append(s.dockerRoutes(), s.ownRoutes()...)
 	s.deployerRoutes = s.allDeployerRoutes()
 	return s, nil
 }

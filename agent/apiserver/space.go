@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 )
 
-// serveDiskUsage answers api.PathNodeDF.
+// serveDiskUsage answers api.RouteNodeDF.
 func (s *Server) serveDiskUsage(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
 	m, _ := s.cfg.Member()
 	if m.Space == nil {
@@ -22,7 +22,7 @@ func (s *Server) serveDiskUsage(ctx context.Context, w http.ResponseWriter, _ *h
 	return httputils.WriteJSON(w, http.StatusOK, m.Space.Usage(ctx))
 }
 
-// servePrune answers api.PathNodePrune.
+// servePrune answers api.RouteNodePrune.
 func (s *Server) servePrune(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	m, _ := s.cfg.Member()
 	if m.Space == nil {

@@ -129,11 +129,12 @@ func (s *Server) TaskProxy() http.Handler {
 		s.active.Add(1)
 		defer s.active.Done()
 		rw := &statusRecorder{ResponseWriter: w}
-		serve := s.nodeHandler(api.PathNode + r.URL.Path)
-		if serve == nil {
-			serve = s.serveTask
+		serve, isArchive := s.serveTask, r.Method == api.RouteTaskPut.Method
+		if route := s.meshRoute(r); route != nil {
+			serve = s.nodeHandlers[route]
+			isArchive = route.Body == api.ArchiveBody
 		}
-		if r.Method == http.MethodPut && api.PathNode+r.URL.Path != api.PathNodeProgram { // an archive
+		if isArchive {
 			defer linger(w, r)()
 		}
 		if err := serve(r.Context(), rw, r); err != nil {

@@ -49,7 +49,7 @@ func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
 	user := p.holder(fingerprint)
 	switch {
 	case user == nil:
-	case rt.path == api.PathUser && user.Name == vars["name"]: // admins who remove themselves get their answer
+	case rt.Path == api.RouteRemoveUser.Path && user.Name == vars["name"]: // admins who remove themselves get an answer
 		ctx = context.WithoutCancel(ctx)
 	default:
 		p.conns.expose(conns, conn, cancel)
@@ -66,8 +66,8 @@ func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
 	case rights.Role == api.RoleDeployer && rights.Scope != nil:
 		return p.serveDeployer(w, r, rights, conns.answers)
 	case rights.Role != access.Admin:
-		return p.serveViewer(w, r, rights, rt.path, vars["path"], conns.answers)
-	case localSwarmPaths[rt.path] || rt.path == api.PathDown: // a user does not choose which manager answers
+		return p.serveViewer(w, r, rights, rt.Path, vars["path"], conns.answers)
+	case rt.SocketOnly:
 		return apierr.Forbidden("this is about one node, and works only at its socket: use --host ssh://user@machine")
 	}
 	p.serveSocket(w, r)
@@ -79,7 +79,7 @@ func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
 func (f *forwarder) confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, api.PathIndex, http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, api.RouteIndex.Method, api.RouteIndex.Path, http.NoBody)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (f *forwarder) confirm(ctx context.Context) error {
 	return nil
 }
 
-// indexAnswer is the response to a forwarded request for api.PathIndex.
+// indexAnswer is the response to a forwarded request for api.RouteIndex.
 type indexAnswer struct {
 	listen.Buffer
 	// index is that of the leader's store; 0 if this manager leads.

@@ -74,7 +74,7 @@ func askForAccess(t *testing.T, socket string, req access.Request) (key []byte, 
 	}
 	req.Validity = time.Hour
 	body, _ := json.Marshal(req)
-	code, _, answer = raw(t, socket, http.MethodPost, api.PathAddUser, string(body))
+	code, _, answer = raw(t, socket, http.MethodPost, api.RouteAddUser.Path, string(body))
 	return key, code, answer
 }
 
@@ -92,7 +92,7 @@ func addUser(t *testing.T, socket string, n *fakeNode, rights access.Rights) use
 	}
 	p := userClient{addr: usersAddr(n), secure: secure}
 	polltest.Until(t, "the port for users", func() bool {
-		code, _ := p.do(t, "GET "+api.PathSelf, "")
+		code, _ := p.do(t, "GET "+api.RouteSelf.Path, "")
 		return code == http.StatusOK
 	})
 	return p
@@ -175,12 +175,12 @@ func TestPortForUsers(t *testing.T) {
 		t.Error("the port is open before anybody has access")
 	}
 	ada := addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
-	ada.want(t, "GET "+api.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true,"Expires":"2`)
+	ada.want(t, "GET "+api.RouteSelf.Path, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true,"Expires":"2`)
 	ada.want(t, "GET /v1.41/swarm", 200, "SWMTKN")
 	ada.want(t, "GET /v1.41/swarm", 403, "web pages", "Origin: https://example.org")
 	ada.want(t, "POST /v1.41/swarm/leave?force=1", 403, "only at its socket")
 	ada.want(t, "POST /meshswarm/down", 403, "only at its socket")
-	for _, path := range []string{api.PathUsers, "/swarm", "/info"} {
+	for _, path := range []string{api.RouteUsers.Path, "/swarm", "/info"} {
 		if _, text := ada.do(t, "GET "+path, ""); strings.Contains(text, "PRIVATE") || strings.Contains(text, `"Key"`) {
 			t.Errorf("%s has a key: %s", path, text)
 		}
@@ -391,6 +391,7 @@ func accountOfTest(t *testing.T) string {
 }
 
 func TestAuditNamesActions(t *testing.T) {
+	s := unstarted(t)
 	for request, want := range map[string]string{
 		"PUT /nodes/n/program":                              "node program upload: n",
 		"DELETE /nodes/n/program":                           "node program cleanup: n",
@@ -404,7 +405,8 @@ func TestAuditNamesActions(t *testing.T) {
 		"POST /stacks/shop/submit":                          "stack deploy: shop",
 	} {
 		method, path, _ := strings.Cut(request, " ")
-		kind, verb, object := describeChange(httptest.NewRequest(method, path, nil), "/meshswarm"+path)
+		rt, _ := s.match(method, "/meshswarm"+path)
+		kind, verb, object := describeChange(httptest.NewRequest(method, path, nil), "/meshswarm"+path, rt.Audit)
 		if got := kind + " " + verb + ": " + object; got != want {
 			t.Errorf("%s: %q, want %q", request, got, want)
 		}

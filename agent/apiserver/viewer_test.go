@@ -312,9 +312,7 @@ func TestAccessTable(t *testing.T) {
 	}
 	for i, rt := range s.routes {
 		if !decided[&s.routes[i]] {
-			t.Errorf("%s %s has no row: add it to adminsOnly, or to accessTable and agent/manager/access/routes.go",
-				rt.method,
-				rt.path)
+			t.Errorf("%s %s has no row: add it to adminsOnly, or to accessTable", rt.Method, rt.Path)
 		}
 	}
 

@@ -63,7 +63,7 @@ func (s *upgradeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer = system.Info{Swarm: swarm.Info{NodeID: "a-leader", ControlAvailable: true}}
 	case s.noLeader && path[0] != "meshswarm":
 		w.WriteHeader(http.StatusServiceUnavailable)
-	case r.URL.Path == api.PathIndex:
+	case r.URL.Path == api.RouteIndex.Path:
 		w.Header().Set(api.LevelHeader, fmt.Sprint(s.level))
 	case len(path) == 2:
 		var all []*swarm.Node

@@ -161,7 +161,7 @@ func (s *swarm) seen(t *testing.T) {
 		end.Local().Format(time.DateOnly)+" ready")
 	own := api.New(lab.Connect(t, s.Socket(2)))
 	get := func(path string) []byte {
-		body, err := own.Open(t.Context(), http.MethodGet, path, nil)
+		body, err := own.Open(t.Context(), api.Request{Method: http.MethodGet, Path: path}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,7 +171,7 @@ func (s *swarm) seen(t *testing.T) {
 	}
 	metric := fmt.Sprintf("meshswarm_certificate_expiry_timestamp_seconds{host=%q} %d\n", shop, end.Unix())
 	lab.Eventually(t, time.Minute, "the metric", func() error {
-		if !bytes.Contains(get(api.PathMetrics), []byte(metric)) {
+		if !bytes.Contains(get(api.RouteMetrics.Path), []byte(metric)) {
 			return fmt.Errorf("no %s", metric)
 		}
 		return nil
@@ -183,7 +183,7 @@ func (s *swarm) seen(t *testing.T) {
 			t.Errorf("%s has a key", where)
 		}
 	}
-	for _, path := range []string{"/swarm", "/info", "/services", api.PathSites, api.PathStats} {
+	for _, path := range []string{"/swarm", "/info", "/services", api.RouteSites.Path, api.RouteStats.Path} {
 		noKey(path, get(path))
 	}
 	for i := 1; i <= s.Nodes; i++ {

@@ -2,16 +2,8 @@ package allowlist
 
 import (
 	"encoding/json"
-	"errors"
 	"testing"
 
-	"github.com/docker/docker/api/types/events"
-	"github.com/docker/docker/api/types/network"
-	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
-	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -43,33 +35,25 @@ func TestReduce(t *testing.T) {
 	}
 }
 
-// TestCopy: both ways to apply a list have the same result, with a value in every field of each type.
-func TestCopy(t *testing.T) {
-	testCopy[swarm.Service](t, Service)
-	testCopy[swarm.Task](t, Task)
-	testCopy[swarm.Node](t, Node)
-	testCopy[swarm.Config](t, Content)
-	testCopy[network.Summary](t, Network)
-	testCopy[events.Message](t, Event)
-	testCopy[api.Stats](t, Stats)
-	testCopy[map[string]state.Runs](t, Runs)
-}
-
-func testCopy[T any](t *testing.T, list List) {
-	t.Helper()
-	value := goldentest.Filled[T]()
-	whole, _ := json.Marshal(value)
-	reduced, err := list.Reduce(whole)
-	var want T
-	if err := errors.Join(err, json.Unmarshal(reduced, &want)); err != nil {
-		t.Fatal(err)
+// TestEachMessageHasATable: a message that is listed without a table would be hidden from viewers.
+func TestEachMessageHasATable(t *testing.T) {
+	var check func(path string, f *fields)
+	check = func(path string, f *fields) {
+		if f.kind == kindText {
+			t.Errorf("%s has no table: list one with =, or the field as another program's text with :f", path)
+		}
+		if f.table != nil {
+			return
+		}
+		for name, below := range f.below {
+			check(path+" "+name, below)
+		}
 	}
-	wantJSON, _ := json.Marshal(want)
-	if got, _ := json.Marshal(Copy(list, value)); string(got) != string(wantJSON) {
-		t.Errorf("%T:\n got %s\nwant %s", value, got, wantJSON)
-	}
-	if after, _ := json.Marshal(value); string(after) != string(whole) {
-		t.Errorf("%T was changed", value)
+	for _, list := range []List{
+		Version, Info, Swarm, Event, Node, Service, Task, Content, Network, Volume, Volumes, DockerVolumes, Explanation,
+		Runs, Site, Deploy, Stats, ServiceHistory, NodeHistory, Machine, Webhook, Peer, Egress, DeployRow, Finding,
+	} {
+		check("the field", list.parse())
 	}
 }
 

@@ -1,4 +1,4 @@
-package allowlist
+package allowlist_test
 
 import (
 	"encoding/json"
@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/allowlist"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -35,20 +36,20 @@ func TestReasonsPassTheFilter(t *testing.T) {
 	m := reason.Sprintf("new words: %s", reason.Private("hunter2")).As(reason.HookFailed)
 	labels := reason.Labeled(nil, m)
 	task := swarm.Task{Annotations: swarm.Annotations{Labels: labels}, Status: swarm.TaskStatus{Err: m.String()}}
-	checkFiltered(t, Task, task, m, reason.TaskErr)
+	checkFiltered(t, allowlist.Task, task, m, reason.TaskErr)
 
 	service := swarm.Service{UpdateStatus: &swarm.UpdateStatus{Message: m.String()}}
 	service.Spec.Labels = labels
-	checkFiltered(t, Service, service, m, reason.UpdateMessage)
+	checkFiltered(t, allowlist.Service, service, m, reason.UpdateMessage)
 
 	node := swarm.Node{Status: swarm.NodeStatus{Message: m.String()}}
 	node.Description.Engine.Labels = labels
-	checkFiltered(t, Node, node, m, reason.NodeMessage)
+	checkFiltered(t, allowlist.Node, node, m, reason.NodeMessage)
 
 	var run state.Run
 	run.SetError(m)
 	runs := map[string]state.Runs{"job": {Last: run}}
-	checkFiltered(t, Runs, runs, m, func(all *map[string]state.Runs) reason.Message {
+	checkFiltered(t, allowlist.Runs, runs, m, func(all *map[string]state.Runs) reason.Message {
 		last := (*all)["job"].Last
 		return last.Reasons.Of(last.Error)
 	})
@@ -77,11 +78,13 @@ func TestReasonsInStatsPassTheFilter(t *testing.T) {
 			return records.Reasons.Of(records.Problem)
 		},
 	} {
-		t.Run(name, func(t *testing.T) { checkFiltered(t, Stats, stats, m, read) })
+		t.Run(name, func(t *testing.T) { checkFiltered(t, allowlist.Stats, stats, m, read) })
 	}
 }
 
-func checkFiltered[T any](t *testing.T, list List, object T, whole reason.Message, read func(*T) reason.Message) {
+func checkFiltered[T any](
+	t *testing.T, list allowlist.List, object T, whole reason.Message, read func(*T) reason.Message,
+) {
 	t.Helper()
 	text, _ := json.Marshal(object)
 	text, err := list.Reduce(text)
@@ -93,31 +96,9 @@ func checkFiltered[T any](t *testing.T, list List, object T, whole reason.Messag
 	if err := json.Unmarshal(text, &reduced); err != nil {
 		t.Fatal(err)
 	}
-	for _, filtered := range []T{reduced, Copy(list, object), Copy(list, reduced)} {
+	for _, filtered := range []T{reduced, allowlist.Copy(list, object), allowlist.Copy(list, reduced)} {
 		if got := read(&filtered); got.String() != "new words "+reason.Hidden || got.Reason != whole.Reason {
 			t.Errorf("%T: got %q with %+v", object, got, got.Reason)
 		}
-	}
-}
-
-// TestEachMessageHasATable: a message that is listed without a table would be hidden from viewers.
-func TestEachMessageHasATable(t *testing.T) {
-	var check func(path string, f *fields)
-	check = func(path string, f *fields) {
-		if f.kind == kindText {
-			t.Errorf("%s has no table: list one with =, or the field as another program's text with :f", path)
-		}
-		if f.table != nil {
-			return
-		}
-		for name, below := range f.below {
-			check(path+" "+name, below)
-		}
-	}
-	for _, list := range []List{
-		Version, Info, Swarm, Event, Node, Service, Task, Content, Network, Volume, Volumes, DockerVolumes, Explanation,
-		Runs, Site, Deploy, Stats, ServiceHistory, NodeHistory, Machine, Webhook, Peer, Egress, DeployRow, Finding,
-	} {
-		check("the field", list.parse())
 	}
 }

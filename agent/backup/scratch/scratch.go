@@ -90,7 +90,7 @@ type Starter struct {
 // New returns a Starter.
 func New(cfg Config) *Starter { return &Starter{cfg: cfg} }
 
-// Serve answers api.PathNodeRehearse. The body is a line with a verify.Database, and then a pass over its
+// Serve answers api.RouteNodeRehearse. The body is a line with a verify.Database, and then a pass over its
 // volumes.
 func (s *Starter) Serve(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	limited := &io.LimitedReader{R: r.Body, N: maxDescription}

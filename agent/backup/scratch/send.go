@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 
 	"github.com/meshswarm/meshswarm/agent/api"
@@ -42,8 +41,8 @@ func Send(
 func put(
 	ctx context.Context, dial func(context.Context) (net.Conn, error), body io.Reader,
 ) (outcome verify.Outcome, _ error) {
-	path := strings.TrimPrefix(api.PathNodeRehearse, api.PathNode)
-	request, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://node"+path, body)
+	route := api.RouteNodeRehearse
+	request, err := http.NewRequestWithContext(ctx, route.Method, "http://node"+route.MeshPath(), body)
 	if err != nil {
 		return outcome, err
 	}

@@ -13,11 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 )
 
-// AuditFile is the name of the audit log in a node's data directory. Older entries are in OldAuditFile.
-const (
-	AuditFile    = "audit.log"
-	OldAuditFile = AuditFile + ".1"
-)
+// OldAuditFile has the entries that are older than those in api.AuditFile.
+const OldAuditFile = api.AuditFile + ".1"
 
 // maxAuditFile is the size of each of the two files: about 12,000 entries.
 const maxAuditFile = 2 << 20
@@ -49,7 +46,7 @@ func (l *AuditLog) Append(e Entry) error {
 	}
 	l.mu.Lock() // held across IO: the file is what it guards
 	defer l.mu.Unlock()
-	path := filepath.Join(l.Dir, AuditFile)
+	path := filepath.Join(l.Dir, api.AuditFile)
 	if info, err := os.Stat(path); err == nil && info.Size()+int64(len(line)) >= maxAuditFile {
 		if err := os.Rename(path, filepath.Join(l.Dir, OldAuditFile)); err != nil {
 			return fmt.Errorf("rotate the audit log: %w", err)
@@ -84,7 +81,7 @@ func (l *AuditLog) Entries() ([]Entry, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := []Entry{}
-	for _, name := range []string{OldAuditFile, AuditFile} {
+	for _, name := range []string{OldAuditFile, api.AuditFile} {
 		text, err := os.ReadFile(filepath.Join(l.Dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("read the audit log: %w", err)

@@ -13,7 +13,7 @@ import (
 // TestAuditLogIsBounded: a full file replaces the older one, and a line that was cut off costs only itself.
 func TestAuditLogIsBounded(t *testing.T) {
 	l := &AuditLog{Dir: t.TempDir()}
-	path := filepath.Join(l.Dir, AuditFile)
+	path := filepath.Join(l.Dir, api.AuditFile)
 	add := func(text []byte) {
 		t.Helper()
 		old, _ := os.ReadFile(path)

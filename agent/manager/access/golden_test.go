@@ -3,6 +3,7 @@ package access
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 )
 
@@ -14,6 +15,6 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "list", goldentest.JSON[List]())
 	goldentest.Check(t, "audit-entry", goldentest.JSON[Entry]())
 	goldentest.CheckWords(t, map[string]any{
-		"admin": Admin, "viewer": Viewer, "audit.log": AuditFile, "meta.json": metaName, "tls/docker/": tlsDir,
+		"admin": Admin, "viewer": Viewer, "audit.log": api.AuditFile, "meta.json": metaName, "tls/docker/": tlsDir,
 	})
 }

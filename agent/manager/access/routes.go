@@ -1,82 +1,93 @@
 package access
 
 import (
+	"maps"
+	"net/http"
+	"strings"
 	"sync"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
-	"github.com/meshswarm/meshswarm/agent/logs"
 )
 
-const (
-	logParams = "follow stdout stderr since until timestamps tail details"
-	// taskEngine is the path prefix of the rules for requests to a task's engine. In them, * stands for an exec's ID.
-	taskEngine = " /meshswarm/tasks/{id}/engine/"
-)
+const logParams = "follow stdout stderr since until timestamps tail details"
 
-// rules lists every request that a viewer may make, by method and route. Everything else is for admins.
+// rules has every request that a viewer may make, by method and route. Everything else is for admins.
 var rules = sync.OnceValue(func() map[string]*Rule {
-	object := func(list allowlist.List, params string) *Rule { return &Rule{fields: list, params: params} }
-	stream := func(list allowlist.List, params string) *Rule {
-		return &Rule{fields: list, params: params, Stream: true}
+	all := dockerRules()
+	for _, route := range api.Routes() {
+		maps.Copy(all, rulesOf(route))
 	}
-	search := &Rule{needs: needsLogs, params: logs.Params, Stream: true}
+	return all
+})
+
+// rulesOf returns the rules for one of meshswarm's own routes.
+func rulesOf(route *api.Route) map[string]*Rule {
+	switch viewer := route.Viewer; {
+	case viewer == nil:
+		return nil
+	case viewer.InTask:
+		found := map[string]*Rule{}
+		for path, rule := range taskEngineRules()[route.Method] {
+			found[strings.Replace(route.String(), "{path...}", "engine/"+path, 1)] = rule
+		}
+		return found
+	default:
+		rule := &Rule{Stream: route.Streams, params: viewer.Params, fields: viewer.Fields}
+		if viewer.NeedsLogs {
+			rule.needs = needsLogs
+		}
+		return map[string]*Rule{route.String(): rule}
+	}
+}
+
+// taskEngineRules returns the rules for Docker's requests to a task's engine, by method and path. In a path, * stands
+// for an exec's ID.
+func taskEngineRules() map[string]map[string]*Rule {
+	return map[string]map[string]*Rule{
+		http.MethodHead: {"_ping": {}},
+		http.MethodGet: {
+			"_ping":                 {},
+			"containers/task/stats": {fields: allowlist.ContainerStats, params: "stream one-shot", Stream: true},
+			"containers/task/top":   {needs: needsExec},
+			"exec/*/json":           {needs: needsExec, fields: allowlist.Exec},
+		},
+		http.MethodPost: {
+			"containers/task/exec": {needs: needsExec, body: unprivileged},
+			"exec/*/start":         {needs: needsExec, Stream: true, upgrades: true},
+			"exec/*/resize":        {needs: needsExec, params: "h w"},
+		},
+	}
+}
+
+// dockerRules returns the rules for Docker's routes.
+func dockerRules() map[string]*Rule {
+	object := func(list allowlist.List, params string) *Rule { return &Rule{fields: list, params: params} }
 	ping, logs := &Rule{}, &Rule{needs: needsLogs, params: logParams, Stream: true}
-	events := stream(allowlist.Event, "since until filters")
-	events.keeps = visibleEvent
+	events := &Rule{fields: allowlist.Event, params: "since until filters", Stream: true, keeps: visibleEvent}
 	return map[string]*Rule{
-		"GET /_ping":             ping,
-		"HEAD /_ping":            ping,
-		"GET /version":           object(allowlist.Version, ""),
-		"GET /info":              object(allowlist.Info, ""),
-		"GET /events":            events,
-		"GET /nodes":             object(allowlist.Node, "filters"),
-		"GET /nodes/{id}":        object(allowlist.Node, ""),
-		"GET /services":          object(allowlist.Service, "filters status"),
-		"GET /services/{id}":     object(allowlist.Service, "insertDefaults"),
-		"GET /tasks":             object(allowlist.Task, "filters"),
-		"GET /tasks/{id}":        object(allowlist.Task, ""),
-		"GET /secrets":           object(allowlist.Content, "filters"),
-		"GET /secrets/{id}":      object(allowlist.Content, ""),
-		"GET /configs":           object(allowlist.Content, "filters"),
-		"GET /configs/{id}":      object(allowlist.Content, ""),
-		"GET /networks":          object(allowlist.Network, "filters"),
-		"GET /networks/":         object(allowlist.Network, "filters"),
-		"GET /networks/{id}":     object(allowlist.Network, "scope verbose"),
-		"GET /volumes":           object(allowlist.DockerVolumes, "filters"),
-		"GET /volumes/{name}":    object(allowlist.Volume, ""),
-		"GET /meshswarm/volumes": object(allowlist.Volumes, "filters node size"),
-		"GET /meshswarm/machine": object(allowlist.Machine, ""),
-		"GET " + api.PathSelf:    object(allowlist.Rights, ""),
-
-		"GET /meshswarm/services/{id}/explain": object(allowlist.Explanation, ""),
-		"GET /meshswarm/runs":                  object(allowlist.Runs, ""),
-		"GET /meshswarm/index":                 {},
-		"GET /meshswarm/metrics":               {}, // numbers, with the names of services, tasks, nodes and stacks
-		"GET /meshswarm/stats":                 object(allowlist.Stats, ""),
-		"GET /meshswarm/stats/services/{id}":   object(allowlist.ServiceHistory, ""),
-		"GET /meshswarm/stats/nodes/{id}":      object(allowlist.NodeHistory, ""),
-
-		"GET /meshswarm/stacks/{name}/history": object(allowlist.Deploy, ""),
-
-		"GET /meshswarm/sites":           object(allowlist.Site, ""),
-		"GET /meshswarm/sites/authority": object(allowlist.SiteAuthority, ""),
+		"GET /_ping":          ping,
+		"HEAD /_ping":         ping,
+		"GET /version":        object(allowlist.Version, ""),
+		"GET /info":           object(allowlist.Info, ""),
+		"GET /events":         events,
+		"GET /nodes":          object(allowlist.Node, "filters"),
+		"GET /nodes/{id}":     object(allowlist.Node, ""),
+		"GET /services":       object(allowlist.Service, "filters status"),
+		"GET /services/{id}":  object(allowlist.Service, "insertDefaults"),
+		"GET /tasks":          object(allowlist.Task, "filters"),
+		"GET /tasks/{id}":     object(allowlist.Task, ""),
+		"GET /secrets":        object(allowlist.Content, "filters"),
+		"GET /secrets/{id}":   object(allowlist.Content, ""),
+		"GET /configs":        object(allowlist.Content, "filters"),
+		"GET /configs/{id}":   object(allowlist.Content, ""),
+		"GET /networks":       object(allowlist.Network, "filters"),
+		"GET /networks/":      object(allowlist.Network, "filters"),
+		"GET /networks/{id}":  object(allowlist.Network, "scope verbose"),
+		"GET /volumes":        object(allowlist.DockerVolumes, "filters"),
+		"GET /volumes/{name}": object(allowlist.Volume, ""),
 
 		"GET /services/{id}/logs": logs,
 		"GET /tasks/{id}/logs":    logs,
-
-		"GET /meshswarm/services/{id}/egress": {needs: needsLogs, fields: allowlist.Egress},
-
-		"GET /meshswarm/logs":               search,
-		"GET /meshswarm/stacks/{name}/logs": search,
-
-		"GET" + taskEngine + "_ping":                 ping,
-		"HEAD" + taskEngine + "_ping":                ping,
-		"GET" + taskEngine + "containers/task/stats": stream(allowlist.ContainerStats, "stream one-shot"),
-		"GET" + taskEngine + "containers/task/top":   {needs: needsExec},
-		"POST" + taskEngine + "containers/task/exec": {needs: needsExec, body: unprivileged},
-		"POST" + taskEngine + "exec/*/start":         {needs: needsExec, Stream: true, upgrades: true},
-		"POST" + taskEngine + "exec/*/resize":        {needs: needsExec, params: "h w"},
-		"GET" + taskEngine + "exec/*/json":           {needs: needsExec, fields: allowlist.Exec},
 	}
-})
+}

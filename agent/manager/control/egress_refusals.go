@@ -32,7 +32,7 @@ const (
 	maxRefusedInNote = 8
 )
 
-// serviceEgress answers api.PathEgress.
+// serviceEgress answers api.RouteEgress.
 func (r request) serviceEgress() (any, error) {
 	s, err := FindService(r.view, r.object)
 	if err != nil {

@@ -33,7 +33,7 @@ var imageOrigins = []state.ImageOrigin{
 	state.ImageBuilt, state.ImageLoaded, state.ImageDeployBuilt, state.ImagePulled, state.ImageFound,
 }
 
-// recordImage answers api.PathRecordImage.
+// recordImage answers api.RouteRecordImage.
 func (r request) recordImage() (any, error) {
 	var event api.ImageEvent
 	if err := httputils.ReadJSON(r.Request, &event); err != nil {

@@ -24,76 +24,78 @@ type request struct {
 	object string
 }
 
-// Routes returns the routes that b answers: Docker's swarm routes, and meshswarm's own that change or explain the
-// swarm.
-func (b *Backend) Routes() []router.Route {
+// DockerRoutes returns Docker's swarm routes.
+func (b *Backend) DockerRoutes() []router.Route {
 	var all []router.Route
-	for _, r := range b.dockerRoutes() {
+	for _, r := range b.routesWithReasons() {
 		if strings.HasSuffix(r.Path(), "/logs") {
 			r = router.NewRoute(r.Method(), r.Path(), withUntil(r.Handler()))
 		}
 		all = append(all, r)
 	}
-	add := func(method, path string, status int, answer func(request) (any, error)) {
-		all = append(all, router.NewRoute(method, path, b.handler(status, answer)))
-	}
-	add(http.MethodGet, api.PathUsers, http.StatusOK, request.listUsers)
-	add(http.MethodPost, api.PathAddUser, http.StatusCreated, request.addUser)
-	add(http.MethodPost, api.PathUpdateUser, http.StatusOK, request.updateUser)
-	add(http.MethodDelete, api.PathUser, http.StatusNoContent, request.removeUser)
-	add(http.MethodGet, api.PathSites, http.StatusOK, request.listSites)
-	add(http.MethodGet, api.PathSiteAuthority, http.StatusOK, request.siteAuthority)
-	add(http.MethodPost, api.PathRetrySite, http.StatusNoContent, request.retryCertificate)
-	add(http.MethodGet, api.PathWebhooks, http.StatusOK, request.listWebhooks)
-	add(http.MethodPost, api.PathCreateWebhook, http.StatusCreated, request.createWebhook)
-	add(http.MethodPost, api.PathTestWebhook, http.StatusNoContent, request.testWebhook)
-	add(http.MethodDelete, api.PathWebhook, http.StatusNoContent, request.removeWebhook)
-	add(http.MethodGet, api.PathExplain, http.StatusOK, request.explainService)
-	add(http.MethodGet, api.PathEgress, http.StatusOK, request.serviceEgress)
-	add(http.MethodPost, api.PathRebalance, http.StatusOK, request.rebalance)
-	add(http.MethodGet, api.PathRuns, http.StatusOK, request.listRuns)
-	add(http.MethodPost, api.PathRun, http.StatusOK, request.startRun)
-	add(http.MethodPost, api.PathCreateOneOff, http.StatusCreated, request.createOneOff)
-	add(http.MethodPost, api.PathCreateFiles, http.StatusCreated, request.createFiles)
-	add(http.MethodPost, api.PathStartOneOff, http.StatusNoContent, request.startOneOff)
-	add(http.MethodPost, api.PathStopOneOff, http.StatusNoContent, request.stopOneOff)
-	add(http.MethodDelete, api.PathOneOff, http.StatusNoContent, request.removeOneOff)
-	add(http.MethodGet, api.PathDeploys, http.StatusOK, request.listDeploys)
-	add(http.MethodDelete, api.PathDeploys, http.StatusNoContent, request.removeDeploys)
-	add(http.MethodPost, api.PathSubmitDeploy, http.StatusAccepted, request.submitDeploy)
-	add(http.MethodPost, api.PathCheckStack, http.StatusOK, request.checkStack)
-	add(http.MethodGet, api.PathDeployProgress, http.StatusOK, request.deployProgress)
-	add(http.MethodPost, api.PathStopStack, http.StatusNoContent, request.stopStack)
-	add(http.MethodPost, api.PathStartStack, http.StatusNoContent, request.startStack)
-	add(http.MethodGet, api.PathStackVolumes, http.StatusOK, request.listStackVolumes)
-	add(http.MethodPost, api.PathDiscardVolumes, http.StatusOK, request.discardVolumes)
-	add(http.MethodPost, api.PathServiceLogin, http.StatusNoContent, request.renewLogin)
-	add(http.MethodPost, api.PathRecordImage, http.StatusNoContent, request.recordImage)
-	add(http.MethodPost, api.PathMoveIngress, http.StatusOK, request.moveIngress)
-	add(http.MethodGet, api.PathVolumes, http.StatusOK, request.listSwarmVolumes)
-	add(http.MethodPost, api.PathCreateVolume, http.StatusCreated, request.createSwarmVolume)
-	add(http.MethodPost, api.PathPruneVolumes, http.StatusOK, request.pruneSwarmVolumes)
-	add(http.MethodDelete, api.PathVolume, http.StatusNoContent, request.removeSwarmVolume)
-	add(http.MethodGet, api.PathVolumeSet, http.StatusOK, request.inspectVolumeSet)
-	add(http.MethodPost, api.PathMoveVolume, http.StatusAccepted, request.moveVolume)
-	add(http.MethodDelete, api.PathMoveVolume, http.StatusNoContent, request.cancelMove)
-	add(http.MethodPost, api.PathFailOver, http.StatusAccepted, request.failOver)
-	add(http.MethodPost, api.PathSpareSnapshot, http.StatusNoContent, request.spareSnapshot)
-	add(http.MethodPost, api.PathVolumeSnapshots, http.StatusAccepted, request.takeSnapshot)
-	add(http.MethodDelete, api.PathVolumeSnapshots, http.StatusAccepted, request.removeSnapshot)
-	add(http.MethodPost, api.PathRestoreVolume, http.StatusAccepted, request.restoreInPlace)
-	add(http.MethodPost, api.PathBackups, http.StatusOK, request.keepBackups)
-	add(http.MethodPost, api.PathVerifySchedule, http.StatusOK, request.scheduleVerification)
-	add(http.MethodPost, api.PathTakeOver, http.StatusOK, request.takeOver)
-	add(http.MethodDelete, api.PathBackups, http.StatusNoContent, request.stopBackups)
-	add(http.MethodPost, api.PathCompareSecret, http.StatusOK, request.compareSecret)
-	add(http.MethodPost, api.PathRotated, http.StatusOK, request.wasRotated)
-	add(http.MethodPost, api.PathRotateSecret, http.StatusOK, request.rotateSecret)
-	add(http.MethodPost, api.PathRotateConfig, http.StatusOK, request.rotateConfig)
-	add(http.MethodPost, api.PathShareNetwork, http.StatusNoContent, request.shareNetwork)
-	add(http.MethodPost, api.PathShareSecret, http.StatusNoContent, request.shareSecret)
-	add(http.MethodPost, api.PathShareConfig, http.StatusNoContent, request.shareConfig)
 	return all
+}
+
+// Handlers returns the handlers of meshswarm's own routes that change or explain the swarm.
+func (b *Backend) Handlers() map[*api.Route]httputils.APIFunc {
+	return map[*api.Route]httputils.APIFunc{
+		api.RouteUsers:          b.handler(http.StatusOK, request.listUsers),
+		api.RouteAddUser:        b.handler(http.StatusCreated, request.addUser),
+		api.RouteUpdateUser:     b.handler(http.StatusOK, request.updateUser),
+		api.RouteRemoveUser:     b.handler(http.StatusNoContent, request.removeUser),
+		api.RouteSites:          b.handler(http.StatusOK, request.listSites),
+		api.RouteSiteAuthority:  b.handler(http.StatusOK, request.siteAuthority),
+		api.RouteRetrySite:      b.handler(http.StatusNoContent, request.retryCertificate),
+		api.RouteWebhooks:       b.handler(http.StatusOK, request.listWebhooks),
+		api.RouteCreateWebhook:  b.handler(http.StatusCreated, request.createWebhook),
+		api.RouteTestWebhook:    b.handler(http.StatusNoContent, request.testWebhook),
+		api.RouteRemoveWebhook:  b.handler(http.StatusNoContent, request.removeWebhook),
+		api.RouteExplain:        b.handler(http.StatusOK, request.explainService),
+		api.RouteEgress:         b.handler(http.StatusOK, request.serviceEgress),
+		api.RouteRebalance:      b.handler(http.StatusOK, request.rebalance),
+		api.RouteRuns:           b.handler(http.StatusOK, request.listRuns),
+		api.RouteRun:            b.handler(http.StatusOK, request.startRun),
+		api.RouteCreateOneOff:   b.handler(http.StatusCreated, request.createOneOff),
+		api.RouteCreateFiles:    b.handler(http.StatusCreated, request.createFiles),
+		api.RouteStartOneOff:    b.handler(http.StatusNoContent, request.startOneOff),
+		api.RouteStopOneOff:     b.handler(http.StatusNoContent, request.stopOneOff),
+		api.RouteRemoveOneOff:   b.handler(http.StatusNoContent, request.removeOneOff),
+		api.RouteDeploys:        b.handler(http.StatusOK, request.listDeploys),
+		api.RouteRemoveDeploys:  b.handler(http.StatusNoContent, request.removeDeploys),
+		api.RouteSubmitDeploy:   b.handler(http.StatusAccepted, request.submitDeploy),
+		api.RouteCheckStack:     b.handler(http.StatusOK, request.checkStack),
+		api.RouteDeployProgress: b.handler(http.StatusOK, request.deployProgress),
+		api.RouteStopStack:      b.handler(http.StatusNoContent, request.stopStack),
+		api.RouteStartStack:     b.handler(http.StatusNoContent, request.startStack),
+		api.RouteStackVolumes:   b.handler(http.StatusOK, request.listStackVolumes),
+		api.RouteDiscardVolumes: b.handler(http.StatusOK, request.discardVolumes),
+		api.RouteServiceLogin:   b.handler(http.StatusNoContent, request.renewLogin),
+		api.RouteRecordImage:    b.handler(http.StatusNoContent, request.recordImage),
+		api.RouteMoveIngress:    b.handler(http.StatusOK, request.moveIngress),
+		api.RouteVolumes:        b.handler(http.StatusOK, request.listSwarmVolumes),
+		api.RouteCreateVolume:   b.handler(http.StatusCreated, request.createSwarmVolume),
+		api.RoutePruneVolumes:   b.handler(http.StatusOK, request.pruneSwarmVolumes),
+		api.RouteRemoveVolume:   b.handler(http.StatusNoContent, request.removeSwarmVolume),
+		api.RouteVolumeSet:      b.handler(http.StatusOK, request.inspectVolumeSet),
+		api.RouteMoveVolume:     b.handler(http.StatusAccepted, request.moveVolume),
+		api.RouteCancelMove:     b.handler(http.StatusNoContent, request.cancelMove),
+		api.RouteFailOver:       b.handler(http.StatusAccepted, request.failOver),
+		api.RouteSpareSnapshot:  b.handler(http.StatusNoContent, request.spareSnapshot),
+		api.RouteTakeSnapshot:   b.handler(http.StatusAccepted, request.takeSnapshot),
+		api.RouteRemoveSnapshot: b.handler(http.StatusAccepted, request.removeSnapshot),
+		api.RouteRestoreVolume:  b.handler(http.StatusAccepted, request.restoreInPlace),
+		api.RouteKeepBackups:    b.handler(http.StatusOK, request.keepBackups),
+		api.RouteVerifySchedule: b.handler(http.StatusOK, request.scheduleVerification),
+		api.RouteTakeOver:       b.handler(http.StatusOK, request.takeOver),
+		api.RouteStopBackups:    b.handler(http.StatusNoContent, request.stopBackups),
+		api.RouteCompareSecret:  b.handler(http.StatusOK, request.compareSecret),
+		api.RouteRotated:        b.handler(http.StatusOK, request.wasRotated),
+		api.RouteRotateSecret:   b.handler(http.StatusOK, request.rotateSecret),
+		api.RouteRotateConfig:   b.handler(http.StatusOK, request.rotateConfig),
+		api.RouteShareNetwork:   b.handler(http.StatusNoContent, request.shareNetwork),
+		api.RouteShareSecret:    b.handler(http.StatusNoContent, request.shareSecret),
+		api.RouteShareConfig:    b.handler(http.StatusNoContent, request.shareConfig),
+	}
 }
 
 // handler responds with a status and the result of answer as JSON, or with its error.

@@ -13,8 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// dockerRoutes returns Docker's swarm routes. Services have reason.Label only for the clients that ask for it.
-func (b *Backend) dockerRoutes() []router.Route {
+// routesWithReasons returns Docker's swarm routes. Services have reason.Label only for the clients that ask for it.
+func (b *Backend) routesWithReasons() []router.Route {
 	labeled := swarmrouter.NewRouter(b).Routes()
 	plain := swarmrouter.NewRouter(withoutReasons{b}).Routes() // in the same order
 	var all []router.Route

@@ -27,8 +27,8 @@
 //     sched/assign.
 //   - A request to the leader: a row in agent/rpc/routes.go. In agent/manager, put its handler beside the Client method
 //     that calls it, register it in Cluster.routes, and state who may call it in access_test.go.
-//   - A request to a node, or a stream of any kind: send it through the mesh, to the node's port 4791. It needs a path
-//     in agent/api, a case in Server.nodeHandler (agent/apiserver), and an onNode row in its router. agent/DESIGN.md
+//   - A request to a node, or a stream of any kind: send it through the mesh, to the node's port 4791. It needs an
+//     api.Route that is served ByNamedNode or ByMeshPort (docs/contributing/new-route.md). agent/DESIGN.md
 //     compares this path with the reverse streams, which get no new kinds.
 //
 // # Sessions

@@ -29,7 +29,7 @@ const passMagic = "MSVS" + string(rune(snapshot.Version))
 // validName matches the names that all engines allow for volumes.
 var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
-// ServeArchive answers api.PathNodeExport and PathNodeImport. Its errors have the classes of errdefs.
+// ServeArchive answers api.RouteNodeExport and RouteNodeImport. Its errors have the classes of errdefs.
 func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.Request) (err error) {
 	query := r.URL.Query()
 	name := query.Get("volume")

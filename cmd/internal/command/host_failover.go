@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -274,7 +273,7 @@ func (e endpoint) Probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	answer, err := api.New(node).Open(ctx, http.MethodGet, api.PathSelf, nil)
+	answer, err := api.New(node).Open(ctx, api.RouteSelf.Request(), nil)
 	var unreachable *unreachableError
 	switch {
 	case errors.As(err, &unreachable):

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -34,8 +35,9 @@ var bundleRequests = []struct {
 }{
 	{"/version", allowlist.Version}, {"/info", allowlist.Info}, {"/swarm", allowlist.Swarm}, {"/nodes", allowlist.Node},
 	{"/services?status=true", allowlist.Service}, {"/tasks", allowlist.Task}, {"/networks", allowlist.Network},
-	{"/secrets", allowlist.Content}, {"/configs", allowlist.Content}, {api.PathPeers, allowlist.Peer},
-	{api.PathVolumes, allowlist.Volumes}, {api.PathStats, allowlist.Stats}, {api.PathSites, allowlist.Site},
+	{"/secrets", allowlist.Content}, {"/configs", allowlist.Content},
+	{api.RoutePeers.Path, allowlist.Peer}, {api.RouteVolumes.Path, allowlist.Volumes},
+	{api.RouteStats.Path, allowlist.Stats}, {api.RouteSites.Path, allowlist.Site},
 }
 
 // maxBundledLog is how much of the end of a log goes into a bundle, in bytes.
@@ -152,7 +154,7 @@ func bundleResponse(ctx context.Context, node *client.Client, path string, list 
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
 	ctx, marks := api.CollectErrors(ctx)
-	answer, err := api.Get[json.RawMessage](ctx, api.New(node), path)
+	answer, err := api.Ask[json.RawMessage](ctx, api.New(node), api.Request{Method: http.MethodGet, Path: path})
 	if err != nil {
 		return bundleError(err, marks.Message(err))
 	}

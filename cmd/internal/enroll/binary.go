@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"runtime"
 
@@ -71,7 +70,7 @@ func (a *adding) chooseBinary(
 		case p.Arch == l.arch:
 			from := n.Description.Hostname
 			return executable{p.SHA256, from, func(ctx context.Context) (io.ReadCloser, int64, error) {
-				r, err := manager.Do(ctx, http.MethodGet, api.Path(api.PathNodeProgram, n.ID, "content", "1"), nil)
+				r, err := manager.Do(ctx, api.RouteNodeProgram.For(n.ID, "content", "1"), nil)
 				if err != nil {
 					return nil, 0, err
 				}

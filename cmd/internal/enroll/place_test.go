@@ -162,8 +162,8 @@ func TestReplace(t *testing.T) {
 		volumes := `{"Volumes":[{"Name":"data","NodeID":"` + holder + `","Away":true}]}`
 		if err := errors.Join(os.MkdirAll(dir+"/GET/meshswarm", 0o700), os.MkdirAll(dir+"/DELETE/nodes", 0o700),
 			os.WriteFile(dir+"/DELETE/nodes/old.json", nil, 0o600),
-			os.WriteFile(dir+"/GET"+api.PathStats+".json", []byte("{}"), 0o600),
-			os.WriteFile(dir+"/GET"+api.PathVolumes+".json", []byte(volumes), 0o600)); err != nil {
+			os.WriteFile(dir+"/GET"+api.RouteStats.Path+".json", []byte("{}"), 0o600),
+			os.WriteFile(dir+"/GET"+api.RouteVolumes.Path+".json", []byte(volumes), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		server, err := nodetest.Start(dir+"/s", dir)

@@ -139,7 +139,7 @@ func reportWaits(ctx context.Context, node *client.Client, say io.Writer, reques
 func waitReason(ctx context.Context, node *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, waitReportInterval)
 	defer cancel()
-	answer, err := api.New(node).Do(ctx, http.MethodGet, "/_ping", nil)
+	answer, err := api.New(node).Do(ctx, api.Request{Method: http.MethodGet, Path: "/_ping"}, nil)
 	if err != nil {
 		return ""
 	}

@@ -50,7 +50,7 @@ func TestCheckNoMember(t *testing.T) {
 
 func TestNodeAt(t *testing.T) {
 	dir := t.TempDir()
-	writeFile(t, dir+"/GET"+api.PathMachine+".json", `{"DataDir":"/srv"}`)
+	writeFile(t, dir+"/GET"+api.RouteMachine.Path+".json", `{"DataDir":"/srv"}`)
 	node, err := nodetest.Start(dir+"/s", dir)
 	if err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ import (
 // Node serves a node's socket. It answers "GET /services/web" with the file GET/services/web.json of its directory, and
 // exactly the third such request with GET/services/web.3.json if there is one. A file may start with a line "HTTP 404".
 // It records all requests but pings, and stops when it is told to go down. Its swarm is at state.Level, unless a file
-// answers for api.PathIndex: that answer has no level, like that of a swarm that is too old.
+// answers for api.RouteIndex: that answer has no level, like that of a swarm that is too old.
 type Node struct {
 	Dir    string
 	server *http.Server
@@ -90,7 +90,7 @@ func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		answer, err = os.ReadFile(base + ".json")
 	}
-	if err != nil && path == api.PathIndex {
+	if err != nil && path == api.RouteIndex.Path {
 		w.Header().Set(api.LevelHeader, strconv.Itoa(state.Level))
 		w.WriteHeader(http.StatusNoContent)
 		return

@@ -187,8 +187,8 @@ func serviceLogs(ctx context.Context, p *command.Program, node *client.Client, o
 		return err
 	}
 	// Docker's client has no option for until.
-	body, err := api.New(node).Open(ctx, http.MethodGet,
-		"/v"+node.ClientVersion()+source.path+"?"+query.Encode(), nil)
+	path := "/v" + node.ClientVersion() + source.path + "?" + query.Encode()
+	body, err := api.New(node).Open(ctx, api.Request{Method: http.MethodGet, Path: path}, nil)
 	if err != nil {
 		return err
 	}

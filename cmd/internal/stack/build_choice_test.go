@@ -70,7 +70,7 @@ func (m *imageManager) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch path := r.URL.Path; {
 	case strings.HasSuffix(path, "/services"):
 		answer = m.deployed()
-	case strings.HasSuffix(path, api.PathKnownTag):
+	case strings.HasSuffix(path, api.RouteKnownTag.Path):
 		known := api.KnownTag{Image: m.own()}
 		name := r.FormValue(api.ParamImage)
 		if name != m.tag && !strings.Contains(name, strings.Repeat(m.inSwarm, 12)) {

@@ -36,7 +36,7 @@ func (c deployCase) plan(t *testing.T) (*stackPlan, *strings.Builder) {
 		}
 		_ = json.NewEncoder(w).Encode(tasks)
 	})
-	routes.HandleFunc("GET "+api.PathIndex, func(w http.ResponseWriter, _ *http.Request) {
+	routes.HandleFunc("GET "+api.RouteIndex.Path, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set(api.LevelHeader, strconv.Itoa(state.Level))
 	})
 	manager := httptest.NewServer(routes)

@@ -228,7 +228,7 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		made.Spec.Mode = swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(0))}}
 		s.created = append(s.created, made) // without replicas, it keeps no other service waiting
 		created("id-" + body.Name)
-	case "GET" + api.PathIndex:
+	case "GET" + api.RouteIndex.Path:
 		w.Header().Set(api.LevelHeader, strconv.Itoa(state.Level))
 	case "GET/meshswarm/stacks/shop/history":
 		answer([]state.Deploy{})

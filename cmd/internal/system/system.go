@@ -44,7 +44,7 @@ func targets(p *command.Program, c *cli.Context, node *client.Client) (list []ta
 	}
 	nodes, err := node.NodeList(c.Context, swarm.NodeListOptions{})
 	if errdefs.IsUnavailable(err) {
-		machine, unknown := api.Get[api.Machine](c.Context, api.New(node), api.PathMachine)
+		machine, unknown := api.New(node).Machine(c.Context)
 		if unknown != nil {
 			return nil, err
 		}

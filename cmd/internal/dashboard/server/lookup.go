@@ -44,11 +44,11 @@ func (a answer) reduced(list allowlist.List) answer {
 	return answer{Value: value}
 }
 
-// ask sends a GET request, and returns the manager's answer or error, unfiltered.
-func ask(ctx context.Context, c api.Client, path string) answer {
+// ask sends a request, and returns the manager's answer or error, unfiltered.
+func ask(ctx context.Context, c api.Client, r api.Request) answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	value, err := api.Get[json.RawMessage](ctx, c, path)
+	value, err := api.Ask[json.RawMessage](ctx, c, r)
 	if refusal, ok := errors.AsType[*api.Error](err); ok {
 		return answer{failure: cmp.Or(refusal.Marked, reason.Public(refusal.Status))}
 	} else if err != nil {
@@ -59,15 +59,15 @@ func ask(ctx context.Context, c api.Client, path string) answer {
 
 // lookups are the routes that the page may ask for, by its names for them.
 var lookups = map[string]struct {
-	path string
-	list allowlist.List
+	route *api.Route
+	list  allowlist.List
 }{
-	"explain":  {api.PathExplain, allowlist.Explanation},
-	"egress":   {api.PathEgress, allowlist.Egress},
-	"service":  {api.PathServiceStats, allowlist.ServiceHistory},
-	"node":     {api.PathNodeStats, allowlist.NodeHistory},
-	"volumes":  {api.PathVolumes, allowlist.Volumes},
-	"webhooks": {api.PathWebhooks, allowlist.Webhook},
+	"explain":  {api.RouteExplain, allowlist.Explanation},
+	"egress":   {api.RouteEgress, allowlist.Egress},
+	"service":  {api.RouteServiceStats, allowlist.ServiceHistory},
+	"node":     {api.RouteNodeStats, allowlist.NodeHistory},
+	"volumes":  {api.RouteVolumes, allowlist.Volumes},
+	"webhooks": {api.RouteWebhooks, allowlist.Webhook},
 }
 
 // lookup serves one of the lookups, or a stack's deploys. A manager's error is passed on inside the answer.
@@ -78,17 +78,16 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 	}
 	what, known := lookups[r.PathValue("what")]
 	id := r.URL.Query().Get("id")
-	lacksID := strings.Contains(what.path, "{id}") && !isID(id)
-	if !known || lacksID {
+	if !known || (strings.Contains(what.route.Path, "{id}") && !isID(id)) {
 		http.Error(w, "there is no such thing to look up", http.StatusNotFound)
 		return
 	}
 	own := ownClient(s.cfg.Commands, s.watcher.manager())
-	path := api.Path(what.path, id)
-	if what.path == api.PathVolumes {
-		path = api.Path(what.path, id, "size", "1")
+	request := what.route.For(id)
+	if what.route == api.RouteVolumes {
+		request = what.route.Request("size", "1")
 	}
-	whole := ask(r.Context(), own, path)
+	whole := ask(r.Context(), own, request)
 	_ = newSender(w).send(whole.reduced(what.list))
 }
 

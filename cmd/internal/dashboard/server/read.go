@@ -89,7 +89,7 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	who := rights{allowlist.Copy(allowlist.Rights, r.rights), allowedActions(r.rights.Role)}
 	tables = snapshot{"rights": {"": encode(who)}}
 	if time.Since(r.counted) > statsAge {
-		stats := ask(ctx, r.own, api.PathStats)
+		stats := ask(ctx, r.own, api.RouteStats.Request())
 		tables["stats"] = table{"": encode(stats.reduced(allowlist.Stats))}
 		r.stats, r.counted = api.Stats{}, time.Now()
 		_ = json.Unmarshal(stats.Value, &r.stats) // without them, the problems are those of the lists

@@ -35,7 +35,7 @@ func newManager(t *testing.T, name string) *fakeManager {
 	m := &fakeManager{asked: map[string]int{}, answers: map[string]any{
 		"/info":            json.RawMessage(`{"Name":"` + name + `","Swarm":{"ControlAvailable":true}}`),
 		"/meshswarm/index": http.StatusNoContent,
-		api.PathSelf:       api.Rights{Role: api.RoleAdmin, Logs: true, Exec: true},
+		api.RouteSelf.Path: api.Rights{Role: api.RoleAdmin, Logs: true, Exec: true},
 	}}
 	for _, list := range []string{"/nodes", "/services", "/tasks", "/networks", "/secrets", "/configs"} {
 		m.answers[list] = []string{}

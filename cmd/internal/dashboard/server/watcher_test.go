@@ -207,8 +207,8 @@ func TestPageGetsNoValues(t *testing.T) {
 	})
 	m.set("/configs", []swarm.Config{{Spec: swarm.ConfigSpec{Annotations: named, Data: []byte(hidden)}}})
 	set := &state.VolumeSet{ID: "set", Users: []state.VolumeUser{{Before: hidden}}}
-	m.set(api.PathStats, api.Stats{VolumeSets: []*state.VolumeSet{set}})
-	m.set(api.PathVolumes, map[string]any{"Volumes": []any{map[string]any{"Set": set, "Options": labels}}})
+	m.set(api.RouteStats.Path, api.Stats{VolumeSets: []*state.VolumeSet{set}})
+	m.set(api.RouteVolumes.Path, map[string]any{"Volumes": []any{map[string]any{"Set": set, "Options": labels}}})
 	v := start(t, m)
 	volumes, _ := io.ReadAll(v.do("GET", "/api/lookup/volumes", "").Body)
 	tables := until(t, v.stream(), `"live"`, `"PreviousImage":"web"`, "tasks: post_start failed: exit code 3")
