@@ -80,8 +80,8 @@ const (
 // Audit says how a request appears in the audit log. By default the path's first segment is the kind of object, the
 // last one is the verb, and those between them are the object.
 type Audit struct {
-	// Skip leaves out a request that only reads, or is part of another action.
-	Skip bool
+	// Omit leaves out a request that only reads, or is part of another action.
+	Omit bool
 	// Verb replaces the last segment.
 	Verb string
 	// Param is the query parameter that has the object. Its name is also the kind of that object.

@@ -107,7 +107,7 @@ var RouteNodeImport = define(Route{
 var RouteNodeCheck = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/nodes/{id}/check", ServedBy: ByNamedNode,
 	IfDown:   "it cannot say what it has",
-	Audit:    Audit{Skip: true},
+	Audit:    Audit{Omit: true},
 	Deployer: DeployerRule{Gets: OwnObjects},
 })
 

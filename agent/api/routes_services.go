@@ -66,7 +66,7 @@ var RouteCreateFiles = define(Route{
 // RouteStartOneOff starts the task of a one-off command.
 var RouteStartOneOff = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/commands/{id}/start", ServedBy: ByLeader,
-	Audit:    Audit{Skip: true},
+	Audit:    Audit{Omit: true},
 	Deployer: DeployerRule{Gets: OwnObjects},
 })
 
@@ -135,14 +135,14 @@ var RouteKnownTag = define(Route{
 var RoutePlanBuild = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/images/plan", ServedBy: ByManager,
 	CatchesUp: true,
-	Audit:     Audit{Skip: true},
+	Audit:     Audit{Omit: true},
 	Deployer:  DeployerRule{Gets: OwnObjects},
 })
 
 // RouteBaseImages copies a build's base images from other managers.
 var RouteBaseImages = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/images/bases", ServedBy: ByManager,
-	Audit:    Audit{Skip: true},
+	Audit:    Audit{Omit: true},
 	Deployer: DeployerRule{Gets: OwnObjects},
 })
 

@@ -12,14 +12,14 @@ import (
 // RouteDryRun reports which changes would be rejected.
 var RouteDryRun = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/dry-run", ServedBy: ByEither,
-	Audit:    Audit{Skip: true},
+	Audit:    Audit{Omit: true},
 	Deployer: DeployerRule{Gets: OwnObjects},
 })
 
 // RouteCheckStack says what the caller may not deploy.
 var RouteCheckStack = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/stacks/{name}/check", ServedBy: ByLeader,
-	Audit:    Audit{Skip: true},
+	Audit:    Audit{Omit: true},
 	Deployer: DeployerRule{Gets: OwnStack},
 })
 
@@ -98,7 +98,7 @@ var RouteRotated = define(Route{
 var RouteCompareSecret = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/secrets/{id}/compare", ServedBy: ByLeader,
 	Body:     ContentBody,
-	Audit:    Audit{Skip: true},
+	Audit:    Audit{Omit: true},
 	Deployer: DeployerRule{Gets: OwnObjects},
 })
 

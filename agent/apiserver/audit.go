@@ -46,7 +46,7 @@ func (s *Server) audited(
 	copiesFiles := strings.HasSuffix(path, "/task/archive")
 	reads := r.Method == http.MethodHead || (r.Method == http.MethodGet && !copiesFiles)
 	onlyReads := reads && !upgrades
-	if s.audit.Dir == "" || onlyReads || how.Skip {
+	if s.audit.Dir == "" || onlyReads || how.Omit {
 		return w, func() {}
 	}
 	kind, verb, object := describeChange(r, path, how)

@@ -74,7 +74,7 @@ func TestReleasedAuditActions(t *testing.T) {
 		}
 		path := regexp.MustCompile(`\{.*?\}`).ReplaceAllString(r.Path, "NAME")
 		kind, verb, _ := describeChange(httptest.NewRequest(r.Method, path, nil), path, r.Audit)
-		if action := strings.TrimSpace(kind + " " + verb); !r.Audit.Skip && !slices.Contains(changesNothing, action) {
+		if action := strings.TrimSpace(kind + " " + verb); !r.Audit.Omit && !slices.Contains(changesNothing, action) {
 			today[r.Method+" "+r.Path] = action
 		}
 	}
