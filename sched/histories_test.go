@@ -156,7 +156,7 @@ func (h history) labels(service string) string {
 		labels += " label=" + state.LabelStack + "=" + stack
 	}
 	return labels + " " + h.pick("", "", "", "", "", "label="+state.LabelVolumeWait+"="+h.pick("0s", "30s"),
-		"label="+LabelLinkedVolumes+"=y")
+		"label="+state.LabelLinkedVolumes+"=y")
 }
 
 func (h history) mount() string {

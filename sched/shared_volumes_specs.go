@@ -7,14 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
-
-// LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not
-// mount, but has to run beside, because other services link them to its own. Those services may not exist yet. Its
-// name lacks state.LabelPrefix, and stored services have it that way.
-const LabelLinkedVolumes = locality.LabelLinkedVolumes
 
 // SharedVolume is a volume on a node's own disk that several services mount.
 type SharedVolume struct {
@@ -47,8 +41,8 @@ func SharedVolumes(specs []swarm.ServiceSpec) []SharedVolume {
 	return out
 }
 
-// LinkedVolumes returns the value of LabelLinkedVolumes for each service of a stack: the shared volumes of the services
-// that run on its node, but have no volume in common with it. For most services that is "".
+// LinkedVolumes returns the value of state.LabelLinkedVolumes for each service of a stack: the shared volumes of the
+// services that run on its node, but have no volume in common with it. For most services that is "".
 func LinkedVolumes(specs []swarm.ServiceSpec) []string {
 	b, revisions := boardOfSpecs(specs)
 	labels := make([]string, len(specs))

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
 // Labels of a service that ask for copies of its volumes. CopyPolicy has their meanings.
@@ -45,9 +47,7 @@ const (
 
 // CopyLabels returns the labels that ParseCopyPolicy reads.
 func CopyLabels() []string {
-	return []string{LabelVolumeCopies, LabelVolumeEvery, LabelVolumeKeep, LabelVolumePause, LabelVolumeFailover,
-		LabelVolumeMaxAge, LabelVolumeOffSite, LabelVolumeKeepers, LabelVolumeBefore, LabelVolumeOffSiteEvery,
-		LabelVolumeOffSiteKeep, LabelVolumeWAL}
+	return Labels.Keys(func(r *label.Row) bool { return r.Protection == label.Replication })
 }
 
 // maxCopies limits CopyPolicy.Copies.
@@ -101,15 +101,15 @@ func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
 				maxCopies)
 		}
 	}
-	duration := func(label string, to *time.Duration, least, most time.Duration, example string) (err error) {
-		text, ok := labels[label]
-		isAuto := label == LabelVolumePause && text == PauseAuto
+	duration := func(key string, to *time.Duration, least, most time.Duration, example string) (err error) {
+		text, ok := labels[key]
+		isAuto := key == LabelVolumePause && text == PauseAuto
 		if !ok || isAuto {
 			return nil
 		}
 		*to, err = time.ParseDuration(text)
 		if err != nil || *to < least || *to > most {
-			return fmt.Errorf("label %s: %q is not a time from %s to %s, such as %s", label, text, least, most, example)
+			return fmt.Errorf("label %s: %q is not a time from %s to %s, such as %s", key, text, least, most, example)
 		}
 		return nil
 	}

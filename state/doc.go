@@ -7,7 +7,7 @@
 // Neither are the other types that several packages share: managers in raft (member.go), volumes of a node's engine
 // (enginevolume.go) and containers of docker run --network (attachedcontainer.go).
 //
-//	labels            labels.go, or the file of their topic
+//	labels            label_table*.go has a row for each; its constant is in labels.go or the file of its topic
 //	services          defaults.go, servicemode.go, update_order.go, readiness.go, hooks.go, runs.go, publish.go
 //	stacks            deploy.go: their history; part.go: its large entries; project.go: the habits of Compose
 //	secrets, configs  content.go, secret_env.go

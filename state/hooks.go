@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,9 +12,11 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/shlex"
+
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
-// Labels with a service's hooks (ParseHooks). They are TaskLabels.
+// Labels with a service's hooks (ParseHooks). They are passed to its containers.
 const (
 	// LabelPreStart has the hooks that run once, each as a task of its own, before a new spec gets its first task.
 	LabelPreStart = "meshswarm.pre_start"
@@ -170,9 +171,7 @@ func (s *Service) hookRevision(h Hook, i int) *Revision {
 	c.User = cmp.Or(h.User, c.User)
 	c.Dir = cmp.Or(h.WorkingDir, c.Dir)
 	c.Healthcheck = &container.HealthConfig{Test: []string{"NONE"}}
-	maps.DeleteFunc(c.Labels, func(k, _ string) bool {
-		return k == LabelPreStart || k == LabelPostStart || k == LabelPreStop
-	})
+	DropForOneOff(label.Container, c.Labels)
 	r.Spec.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
 	if r.Spec.Resources != nil {
 		r.Spec.Resources.Reservations = nil

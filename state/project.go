@@ -24,6 +24,12 @@ const (
 	// LabelReplaceVolume lists, with commas, the targets at which the user wants a service to have a directory in place
 	// of a volume with its data. The leader refuses such an update without it.
 	LabelReplaceVolume = "meshswarm-stack.replace-volume"
+	// LabelAllowRemoval lists, with commas, the protections of a stack's service that an update from one of Docker's
+	// clients may leave out. It counts only in the spec that the update sends.
+	LabelAllowRemoval = "meshswarm-stack.allow-removal"
+	// LabelLinkedVolumes lists, with commas, the volumes that a service does not mount, but has to run beside, because
+	// other services of its stack link them to its own. Those services may not exist yet.
+	LabelLinkedVolumes = "meshswarm-stack.linked-volumes"
 )
 
 // Habit is a behaviour of Compose that Swarm does not have.

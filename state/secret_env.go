@@ -11,7 +11,7 @@ import (
 )
 
 // LabelSecretEnv gives tasks secrets as variables, too: VARIABLE=SECRET, or several with commas. SECRET is the target
-// or the name of one of the service's secrets. It is one of TaskLabels.
+// or the name of one of the service's secrets. It is passed to the containers.
 const LabelSecretEnv = "meshswarm.secrets.env"
 
 var variableName = regexp.MustCompile(`^[[:alpha:]_][[:alnum:]_.]*$`)

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/go-units"
 )
 
-// Labels for SwapBytes and MemorySwappiness, which the specs have only since Docker's API 1.52. They are TaskLabels.
+// Labels for SwapBytes and MemorySwappiness, which the specs have only since Docker's API 1.52.
 const (
 	// LabelSwap is the swap space that a task may use beside its memory limit, such as 0 or 512M; -1 for any amount.
 	LabelSwap = "meshswarm.memory.swap"

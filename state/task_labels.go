@@ -3,27 +3,21 @@ package state
 import (
 	"fmt"
 	"maps"
-	"regexp"
-	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state/devices"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
-// TaskLabels are the labels of a service that become labels of its containers, where they may also be written.
-var TaskLabels = []string{
-	LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop, LabelSecretEnv, LabelSwap, LabelSwappiness,
-	devices.Label,
-}
+// passedLabels are the labels of a service that become labels of its containers, where they may also be written.
+var passedLabels = Labels.Keys(func(r *label.Row) bool { return r.Containers == label.Passed })
 
-// TaskSpecOf returns the spec that a service's tasks follow: its template, with its TaskLabels on the container. So a
-// change of these is a new revision.
+// TaskSpecOf returns the spec that a service's tasks follow: its template, with the labels that are label.Passed on
+// the container. So a change of these is a new revision.
 func TaskSpecOf(s *swarm.ServiceSpec) swarm.TaskSpec {
 	t := s.TaskTemplate
-	for _, key := range TaskLabels {
+	for _, key := range passedLabels {
 		if value, ok := s.Labels[key]; ok && t.ContainerSpec != nil {
 			c := *t.ContainerSpec
 			c.Labels = map[string]string{}
@@ -41,34 +35,22 @@ func (s *Service) Revision() *Revision {
 	return &Revision{ServiceID: s.ID, SpecVersion: s.SpecVersion, Spec: spec, Endpoint: s.Spec.EndpointSpec}
 }
 
-var ownerForm = regexp.MustCompile(`^\d+(:\d+)?$`)
-
-// CheckTaskLabels returns an error if one of TaskLabels has a value without a meaning.
+// CheckTaskLabels returns an error if a label of a task's container has a value without a meaning.
 func CheckTaskLabels(labels map[string]string) error {
-	for _, key := range []string{LabelPreStart, LabelPostStart, LabelPreStop} {
-		if _, err := ParseHooks(labels, key); err != nil {
-			return err
-		}
-	}
-	if value, ok := labels[LabelRuntime]; ok && value != GVisor {
-		return fmt.Errorf("%s=%q: must be %q; without the label, tasks have their node's runtime",
-			LabelRuntime, value, GVisor)
-	}
-	tooLarge := func(id string) bool {
-		_, err := strconv.ParseInt(id, 10, 32)
-		return err != nil
-	}
-	value, ok := labels[LabelOwner]
-	if ok && (!ownerForm.MatchString(value) || slices.ContainsFunc(strings.Split(value, ":"), tooLarge)) {
-		return fmt.Errorf("%s=%q: must be UID or UID:GID in numbers, such as 999:999", LabelOwner, value)
-	}
-	if _, err := devices.ParseLabel(labels); err != nil {
+	if err := Labels.Check(label.Container, labels); err != nil {
 		return err
 	}
 	if labels[devices.Label] != "" && labels[LabelRuntime] == GVisor {
 		return fmt.Errorf("%s: a task in gVisor (%s) cannot have devices: remove one of the two", devices.Label,
 			LabelRuntime)
 	}
-	_, err := ParseSwap(labels)
-	return err
+	return nil
+}
+
+// DropForOneOff deletes the labels that do not apply to a one-off command, from those of a service or a container.
+func DropForOneOff(on label.Objects, labels map[string]string) {
+	maps.DeleteFunc(labels, func(key, _ string) bool {
+		row := Labels.Of(key)
+		return row.IsOn(on) && row.OneOff == label.Dropped
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -12,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
 // This file keeps an undo or a rollback from damaging data.
@@ -128,10 +128,7 @@ func writesElsewhere(a, b *swarm.ServiceSpec) bool {
 // KeepData changes an earlier spec so that it keeps the data mounts and volume labels of the service's present spec,
 // now. It returns the mounts of the earlier spec that are dropped or replaced as a result.
 func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
-	aboutData := func(key, _ string) bool {
-		isAboutUnnamed := key == state.LabelKeepUnnamed || key == state.LabelUnnamedGeneration
-		return strings.HasPrefix(key, state.LabelPrefix+"volumes.") || isAboutUnnamed
-	}
+	aboutData := func(key, _ string) bool { return state.Labels.Of(key).Rollback == label.WithData }
 	maps.DeleteFunc(spec.Labels, aboutData)
 	for key, value := range now.Labels {
 		if aboutData(key, value) {

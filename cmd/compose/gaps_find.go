@@ -267,7 +267,7 @@ func (f *gapFinder) inPorts() {
 			}
 
 			_, protocol, _ := strings.Cut(target, "/")
-			label := LabelPublish + published + "/" + cmp.Or(protocol, "tcp")
+			label := state.LabelPublish + published + "/" + cmp.Or(protocol, "tcp")
 			f.gaps = append(f.gaps, Gap{Cause: variable, at: placeIn(file, n), what: "the address of port " + published,
 				pattern: hole, read: func(s *swarm.ServiceSpec) string { return s.Labels[label] }})
 		}

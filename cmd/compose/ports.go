@@ -12,11 +12,9 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
-)
 
-// LabelPublish is the prefix of service labels with the addresses at which a published port is open, on the nodes that
-// have them: meshswarm.publish.5432/tcp=127.0.0.1.
-const LabelPublish = "meshswarm.publish."
+	"github.com/meshswarm/meshswarm/state"
+)
 
 // publishedPorts are a service's ports, with the host addresses to which some of them are restricted.
 type publishedPorts struct {
@@ -41,7 +39,7 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 		}
 	}
 	for port, at := range all.at {
-		labels[LabelPublish+port] = strings.Join(at, ",")
+		labels[state.LabelPublish+port] = strings.Join(at, ",")
 	}
 	sort.SliceStable(all.list, func(i, j int) bool { return all.list[i].PublishedPort < all.list[j].PublishedPort })
 	return all.list

@@ -7,14 +7,12 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/meshswarm/meshswarm/state"
 )
 
-const (
-	// secretEnvKey, in a service's reference to a secret, names a variable that gets the secret, too.
-	secretEnvKey = "x-env"
-	// labelSecretEnv is state.LabelSecretEnv.
-	labelSecretEnv = "meshswarm.secrets.env"
-)
+// secretEnvKey, in a service's reference to a secret, names a variable that gets the secret, too.
+const secretEnvKey = "x-env"
 
 var secretVariable = regexp.MustCompile(`^[[:alpha:]_][[:alnum:]_.]*$`)
 
@@ -34,10 +32,10 @@ func containerLabels(l *load, service string, s *types.ServiceConfig) map[string
 	if len(pairs) == 0 {
 		return labels
 	}
-	if written := labels[labelSecretEnv]; written != "" {
+	if written := labels[state.LabelSecretEnv]; written != "" {
 		pairs = append(pairs, written)
 	}
 	slices.Sort(pairs)
-	labels[labelSecretEnv] = strings.Join(pairs, ",")
+	labels[state.LabelSecretEnv] = strings.Join(pairs, ",")
 	return labels
 }

@@ -13,13 +13,9 @@ import (
 // have no placement of their own. Each service stays with its data. A service without data goes to the node that has
 // the others' data.
 
-// LabelLinkedVolumes lists the volumes that a service does not mount, but has to run beside, because other services
-// mount them together with its own. See sched.LabelLinkedVolumes.
-const LabelLinkedVolumes = "meshswarm-stack.linked-volumes"
-
-// linkedVolumes returns the volumes in a service's LabelLinkedVolumes.
+// linkedVolumes returns the volumes in a service's state.LabelLinkedVolumes.
 func (m *Map) linkedVolumes(r *Spec) []string {
-	label := m.services[r.ServiceID].Spec.Labels[LabelLinkedVolumes]
+	label := m.services[r.ServiceID].Spec.Labels[state.LabelLinkedVolumes]
 	return strings.FieldsFunc(label, func(c rune) bool { return c == ',' || c == ' ' })
 }
 

@@ -3,16 +3,16 @@
 //
 //	if feature.Shields.At(view.Level()) {
 //
-// A row also lists the labels, site options and routes with which users ask for the feature. The API refuses those
-// below the row's level (agent/apiserver/features.go, agent/manager/validate/features.go), so they need no check of
-// their own. The command learns the swarm's level from api.Client.Level.
+// A row also lists the site options and routes with which users ask for the feature, and a label names its feature in
+// state.Labels. The API refuses all those below the row's level (agent/apiserver/features.go,
+// agent/manager/validate/features.go), so they need no check of their own. The command learns the swarm's level from
+// api.Client.Level.
 package feature
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/containerd/errdefs"
 )
@@ -26,10 +26,7 @@ type Feature struct {
 	// class decides the refusal's HTTP status. The default is 400.
 	class error
 
-	// Labels are those of services, and Settings those of the swarm. An entry is KEY for any value, KEY=ITEM for an
-	// item in a list with commas, or a prefix of keys that ends with a dot.
-	Labels, Settings []string
-	SiteOptions      []string
+	SiteOptions []string
 	// Routes need the feature in the whole swarm, and NodeRoutes only on the node that they name. An entry is a method
 	// and the router's pattern.
 	Routes, NodeRoutes []string
@@ -80,18 +77,7 @@ func (r *refusal) Unwrap() error { return cmp.Or[error](r.feature.class, errdefs
 // All returns the rows of the table.
 func All() []*Feature { return slices.Clone(table) }
 
-// OfLabel returns the feature that a service's label asks for. Like the other lookups, it returns Base if the
-// table has none.
-func OfLabel(key, value string) *Feature {
-	return find(func(f *Feature) bool { return hasLabel(f.Labels, key, value) })
-}
-
-// OfSetting returns the feature that a label of the swarm asks for.
-func OfSetting(key, value string) *Feature {
-	return find(func(f *Feature) bool { return hasLabel(f.Settings, key, value) })
-}
-
-// OfSiteOption returns the feature that has added an option to sites.
+// OfSiteOption returns the feature that has added an option to sites, or Base.
 func OfSiteOption(name string) *Feature {
 	return find(func(f *Feature) bool { return slices.Contains(f.SiteOptions, name) })
 }
@@ -113,18 +99,4 @@ func find(matches func(*Feature) bool) *Feature {
 		return table[i]
 	}
 	return Base
-}
-
-// hasLabel reports whether an entry matches a label. A label without a value asks for nothing.
-func hasLabel(entries []string, key, value string) bool {
-	return value != "" && slices.ContainsFunc(entries, func(entry string) bool {
-		if strings.HasSuffix(entry, ".") {
-			return strings.HasPrefix(key, entry)
-		}
-		wanted, item, hasItem := strings.Cut(entry, "=")
-		if key != wanted {
-			return false
-		}
-		return !hasItem || slices.Contains(strings.Fields(strings.ReplaceAll(value, ",", " ")), item)
-	})
 }

@@ -8,8 +8,6 @@ import (
 
 var shields = &Feature{
 	level: 7, name: "a shield", instead: "use a fence", class: errdefs.ErrNotImplemented,
-	Labels:      []string{"meshswarm.shield", "meshswarm.shields.", "meshswarm-stack.habits=duck"},
-	Settings:    []string{"meshswarm.shield.default"},
 	SiteOptions: []string{"shield"},
 	Routes:      []string{"POST /meshswarm/shields"},
 	NodeRoutes:  []string{"GET /meshswarm/nodes/{id}/shield"},
@@ -24,16 +22,6 @@ func TestLookups(t *testing.T) {
 		name      string
 		got, want *Feature
 	}{
-		{"a user's label", OfLabel("team", "shop"), Base},
-		{"a label", OfLabel("meshswarm.shield", "false"), shields},
-		{"a longer key", OfLabel("meshswarm.shielded", "true"), Base},
-		{"a label without a value", OfLabel("meshswarm.shield", ""), Base},
-		{"a prefix", OfLabel("meshswarm.shields.80/tcp", "on"), shields},
-		{"other items", OfLabel("meshswarm-stack.habits", "names,slow-start"), Base},
-		{"an item after a comma", OfLabel("meshswarm-stack.habits", "names,duck"), shields},
-		{"an item after a space", OfLabel("meshswarm-stack.habits", "names duck"), shields},
-		{"a setting on a service", OfLabel("meshswarm.shield.default", "on"), Base},
-		{"a setting", OfSetting("meshswarm.shield.default", "on"), shields},
 		{"a site option", OfSiteOption("shield"), shields},
 		{"a released site option", OfSiteOption("auth"), Base},
 		{"a route", OfRoute("POST", "/meshswarm/shields"), shields},

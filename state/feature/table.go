@@ -18,9 +18,7 @@ var table = []*Feature{
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
-var InPlaceBackups = &Feature{
-	level: 7, name: "a backup of single mounts", Labels: []string{"meshswarm.volumes.backup."},
-}
+var InPlaceBackups = &Feature{level: 7, name: "a backup of single mounts"}
 
 // InheritedGuards are the guards that a path gets from the sites above it, and those of private domains. A route keeps
 // its guards until its site has the option public.
@@ -38,15 +36,15 @@ var RotatedContents = &Feature{level: 7, name: "a record of rotated secrets"}
 // UnnamedCopies lets unnamed volumes join the volume sets of named ones, and so have copies and a failover.
 var UnnamedCopies = &Feature{level: 7, name: "a copy of unnamed volumes", instead: "mount a named volume"}
 
-// UpdateSnapshots stops an update whose snapshot has failed. Until then all updates go on, as with the row's label.
+// UpdateSnapshots stops an update whose snapshot has failed. Until then all updates go on, as with its label.
 var UpdateSnapshots = &Feature{
-	level: 7, name: "the choice to update without a snapshot", Labels: []string{"meshswarm.update.snapshot"},
+	level: 7, name: "the choice to update without a snapshot",
 	instead: "leave it out, because updates go on without one until then",
 }
 
 // OneShots are services without a restart policy that are not restarted after code 0, because they are no servers.
 var OneShots = &Feature{
-	level: 7, name: "a restart of servers only", Labels: []string{"meshswarm-stack.may-finish"},
+	level: 7, name: "a restart of servers only",
 	instead: "write `restart: on-failure`",
 }
 

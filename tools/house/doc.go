@@ -18,6 +18,7 @@
 //   - architecture_test.go: ARCHITECTURE.md names the dependencies that exist;
 //   - documents_test.go: the paths, links and anchors in all documents exist;
 //   - scripts_test.go: so do the paths in scripts, workflows and the Makefile, and the scripts that Go files name;
+//   - labels_test.go: each label has a row with all decisions, and the manual agrees with the rows;
 //   - messages_test.go: the messages that docs/troubleshooting.md quotes are in the source;
 //   - threats_test.go: the tests that docs/contributing/defenses.md names exist.
 //

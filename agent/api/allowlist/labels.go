@@ -1,25 +1,11 @@
 package allowlist
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
-// labels are the labels that may leave the swarm: they group objects, or hold a number, a duration or a keyword. The
-// labels of hooks and sites are left out, because they contain commands and headers.
-var labels = []string{
-	state.LabelStack, state.LabelVersionOf, state.LabelHook, state.LabelRuntime, state.LabelHabits,
-	state.LabelSchedule, state.LabelManual, state.LabelRunTimeout,
-	state.LabelUpdateOrder, state.LabelUpdateTimeout, state.LabelRebalance, state.LabelSwap, state.LabelSwappiness,
-	state.LabelVolumeCopies, state.LabelVolumeEvery, state.LabelVolumeKeep, state.LabelVolumePause,
-	state.LabelVolumeFailover, state.LabelVolumeMaxAge, state.LabelVolumeWait, state.LabelWebKeys,
-	state.LabelVolumeBackup, state.LabelStackState, state.LabelUpdateSnapshot, state.LabelMayFinish,
-}
-
-// Label reports whether the label with a key is listed.
+// Label reports whether the label with a key may leave the swarm.
 func Label(key string) bool {
-	hasListedPrefix := strings.HasPrefix(key, state.LabelPublish) || strings.HasPrefix(key, state.LabelMountBackup)
-	return hasListedPrefix || slices.Contains(labels, key)
+	return key == state.LabelStack || state.Labels.Of(key).Viewer == label.Shown
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/devices"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
 // Database is what a node needs to start a database on restored volumes. It has no key of the store.
@@ -159,9 +160,8 @@ func (d *Database) likelihood() (n int) {
 func TaskSpec(service *state.Service) swarm.TaskSpec {
 	spec := service.Revision().Clone().Spec
 	spec.Networks = nil
-	for _, key := range []string{devices.Label, state.LabelPreStart, state.LabelPostStart, state.LabelPreStop} {
-		delete(spec.ContainerSpec.Labels, key)
-	}
+	delete(spec.ContainerSpec.Labels, devices.Label)
+	state.DropForOneOff(label.Container, spec.ContainerSpec.Labels)
 	return spec
 }
 

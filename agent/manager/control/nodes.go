@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/label"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -164,13 +165,8 @@ func (b *Backend) UpdateNode(id string, version uint64, spec swarm.NodeSpec) err
 	default:
 		return apierr.Invalid("invalid Availability: %q", spec.Availability)
 	}
-	if value, ok := spec.Labels[state.LabelWebKeys]; ok && value != "true" && value != "false" {
-		return apierr.Invalid(`invalid node label %s=%q: must be "true" or "false"`, state.LabelWebKeys, value)
-	}
-	if value, ok := spec.Labels[state.LabelWebAddress]; ok {
-		if _, err := state.ParseWebAddresses(value); err != nil {
-			return apierr.Invalid("invalid node label %s: %w", state.LabelWebAddress, err)
-		}
+	if err := state.Labels.Check(label.Node, spec.Labels); err != nil {
+		return apierr.Invalid("invalid node label %w", err)
 	}
 	for k := range spec.Labels {
 		if k == "" || strings.ContainsFunc(k, unicode.IsSpace) || strings.Contains(k, "=") {

@@ -11,38 +11,38 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
-	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
 // Docker's clients ignore the Compose keys that protect a stack, and send specs without their labels. This file puts
-// the labels back, unless scope.LabelAllowRemoval says that they are left out on purpose.
+// the labels back, unless state.LabelAllowRemoval says that they are left out on purpose.
 
 // protection is a setting of a stack's service that no client removes by accident.
 type protection struct {
-	// name stands for it in scope.LabelAllowRemoval.
-	name string
+	// name is in the rows of its labels, and stands for it in state.LabelAllowRemoval.
+	name label.Protection
 	// noun names it in a warning. It is "" for the defaults of a stack, which nobody has asked for.
 	noun string
-	// labels returns the labels that carry the protection over from the present spec to the next.
-	labels func(next, present *swarm.ServiceSpec) map[string]string
+	// fit returns the labels that carry the protection over from the present spec to the next. own is a copy of the
+	// protection's labels in the present spec. Without fit, those fit any spec.
+	fit func(own map[string]string, next, present *swarm.ServiceSpec) map[string]string
 	// rollsBack is set if a rollback takes it away, together with the update that has added it.
 	rollsBack bool
 }
 
 // protections has those first that the later ones depend on.
 var protections = []protection{
-	{name: "volumes", labels: sameLabels(state.LabelKeepUnnamed, state.LabelUnnamedGeneration,
-		state.LabelVolumePlacement)},
-	{name: "backup", noun: "backup settings", labels: backupLabels},
-	{name: "replication", noun: "replication", labels: replicationLabels},
-	{name: "sites", noun: "sites", labels: sameLabels(state.LabelWeb), rollsBack: true},
-	{name: "probes", labels: probeLabels, rollsBack: true},
-	{name: "addresses", noun: "bound addresses", labels: addressLabels},
-	{name: "egress", noun: "egress list", labels: sameLabels(egress.Label)},
-	{name: "variables", noun: "secrets as variables", labels: secretEnvLabels, rollsBack: true},
+	{name: label.Volumes},
+	{name: label.Backup, noun: "backup settings", fit: backupLabels},
+	{name: label.Replication, noun: "replication", fit: replicationLabels},
+	{name: label.Sites, noun: "sites", rollsBack: true},
+	{name: label.Probes, fit: probeLabels, rollsBack: true},
+	{name: label.Addresses, noun: "bound addresses", fit: addressLabels},
+	{name: label.Egress, noun: "egress list"},
+	{name: label.Variables, noun: "secrets as variables", fit: secretEnvLabels, rollsBack: true},
 }
 
 // forClient returns the backend for a request that carries the specs of services.
@@ -67,17 +67,17 @@ func (b *Backend) keepProtection(next, present *swarm.ServiceSpec) (warning []st
 
 	var names, nouns []string
 	for _, p := range protections {
-		if slices.Contains(removable, p.name) {
+		if slices.Contains(removable, string(p.name)) {
 			continue
 		}
 
 		isKept, err := p.keep(next, present)
 		if err != nil {
 			return nil, apierr.Invalid("service %s has a protection (%s) that does not fit this update: %w. To give "+
-				"it up, %s", next.Name, p.name, err, howToRemove(p.name))
+				"it up, %s", next.Name, p.name, err, howToRemove(string(p.name)))
 		}
 		if isKept && p.noun != "" {
-			names = append(names, p.name)
+			names = append(names, string(p.name))
 			nouns = append(nouns, p.noun)
 		}
 	}
@@ -93,8 +93,13 @@ func (b *Backend) keepProtection(next, present *swarm.ServiceSpec) (warning []st
 // keep adds the protection's labels that next lacks, and reports whether there were any. The error says why they
 // do not fit.
 func (p protection) keep(next, present *swarm.ServiceSpec) (isKept bool, _ error) {
+	own := state.Labels.Pick(present.Labels, func(r *label.Row) bool { return r.Protection == p.name })
+	if p.fit != nil {
+		own = p.fit(own, next, present)
+	}
+
 	labels := map[string]string{}
-	maps.Copy(labels, p.labels(next, present))
+	maps.Copy(labels, own)
 	maps.Copy(labels, next.Labels)
 	if len(labels) == len(next.Labels) {
 		return false, nil
@@ -115,54 +120,37 @@ func whyInvalid(spec swarm.ServiceSpec) error {
 }
 
 func howToRemove(names ...string) string {
-	return fmt.Sprintf("add the label %s=%s (under deploy.labels, or with --label-add)", scope.LabelAllowRemoval,
+	return fmt.Sprintf("add the label %s=%s (under deploy.labels, or with --label-add)", state.LabelAllowRemoval,
 		strings.Join(names, ","))
 }
 
-// removableProtections returns the names in scope.LabelAllowRemoval.
+// removableProtections returns the names in state.LabelAllowRemoval.
 func removableProtections(labels map[string]string) ([]string, error) {
 	var known []string
 	for _, p := range protections {
-		known = append(known, p.name)
+		known = append(known, string(p.name))
 	}
 
-	value := labels[scope.LabelAllowRemoval]
+	value := labels[state.LabelAllowRemoval]
 	names := strings.Fields(strings.ReplaceAll(value, ",", " "))
 	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) }) {
-		return nil, apierr.Invalid("invalid label %s=%q: must list some of %s", scope.LabelAllowRemoval, value,
+		return nil, apierr.Invalid("invalid label %s=%q: must list some of %s", state.LabelAllowRemoval, value,
 			strings.Join(known, ", "))
 	}
 	return names, nil
 }
 
-// sameLabels returns a protection.labels for labels that fit any spec.
-func sameLabels(keys ...string) func(next, present *swarm.ServiceSpec) map[string]string {
-	return func(_, present *swarm.ServiceSpec) map[string]string { return pickLabels(present.Labels, keys...) }
-}
-
-func pickLabels(labels map[string]string, keys ...string) map[string]string {
-	picked := maps.Clone(labels)
-	maps.DeleteFunc(picked, func(key, _ string) bool { return !slices.Contains(keys, key) })
-	return picked
-}
-
 // backupLabels returns the user's choices of what the swarm's backup includes.
-func backupLabels(_, present *swarm.ServiceSpec) map[string]string {
-	var keys []string
-	if !state.OnlyEnablesOptions(present.Labels) { // otherwise the label belongs to the replication
-		keys = append(keys, state.LabelVolumeBackup)
+func backupLabels(own map[string]string, _, present *swarm.ServiceSpec) map[string]string {
+	if state.OnlyEnablesOptions(present.Labels) { // the label belongs to the replication
+		delete(own, state.LabelVolumeBackup)
 	}
-	for key := range present.Labels {
-		if strings.HasPrefix(key, state.LabelMountBackup) {
-			keys = append(keys, key)
-		}
-	}
-	return pickLabels(present.Labels, keys...)
+	return own
 }
 
 // replicationLabels returns the labels of x-copies, as long as there is a volume to copy. A client that sends the main
 // one knows them all, and so has left the others out on purpose.
-func replicationLabels(next, present *swarm.ServiceSpec) map[string]string {
+func replicationLabels(own map[string]string, next, present *swarm.ServiceSpec) map[string]string {
 	mainLabel := state.LabelVolumeCopies
 	if _, isCounted := present.Labels[mainLabel]; !isCounted {
 		mainLabel = state.LabelVolumeOffSite
@@ -174,22 +162,21 @@ func replicationLabels(next, present *swarm.ServiceSpec) map[string]string {
 		return nil
 	}
 
-	keys := state.CopyLabels()
 	if state.OnlyEnablesOptions(present.Labels) {
-		keys = append(keys, state.LabelVolumeBackup)
+		own[state.LabelVolumeBackup] = present.Labels[state.LabelVolumeBackup]
 	}
-	return pickLabels(present.Labels, keys...)
+	return own
 }
 
-func probeLabels(next, present *swarm.ServiceSpec) map[string]string {
+func probeLabels(own map[string]string, next, _ *swarm.ServiceSpec) map[string]string {
 	if next.Labels[state.LabelWeb] == "" {
 		return nil
 	}
-	return pickLabels(present.Labels, state.LabelProbe)
+	return own
 }
 
 // addressLabels returns the addresses of the ports that next publishes. A port that gets another number keeps them.
-func addressLabels(next, present *swarm.ServiceSpec) map[string]string {
+func addressLabels(own map[string]string, next, present *swarm.ServiceSpec) map[string]string {
 	if next.EndpointSpec == nil || present.EndpointSpec == nil {
 		return nil
 	}
@@ -204,7 +191,7 @@ func addressLabels(next, present *swarm.ServiceSpec) map[string]string {
 			hasSameTarget := old.TargetPort == p.TargetPort && state.Protocol(old) == state.Protocol(p)
 			isRenumbered := hasSameTarget && !was[state.PortName(p)] && !is[state.PortName(old)]
 
-			addresses := present.Labels[labelOf(old)]
+			addresses := own[labelOf(old)]
 			if addresses != "" && p.PublishedPort != 0 && (isSame || isRenumbered) {
 				labels[labelOf(p)] = addresses
 			}
@@ -215,7 +202,7 @@ func addressLabels(next, present *swarm.ServiceSpec) map[string]string {
 
 // secretEnvLabels returns the label of x-env, for the secrets that next still has, and the variables that it gives no
 // value. As a label of the service it gives the same revision, so no task restarts.
-func secretEnvLabels(next, present *swarm.ServiceSpec) map[string]string {
+func secretEnvLabels(_ map[string]string, next, present *swarm.ServiceSpec) map[string]string {
 	was, is := state.TaskSpecOf(present).ContainerSpec, state.TaskSpecOf(next).ContainerSpec
 	if was == nil || is == nil {
 		return nil

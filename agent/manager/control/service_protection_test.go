@@ -2,6 +2,7 @@ package control
 
 import (
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,9 +11,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
 // stackService returns a stack's service with a named volume, port 8080 and labels, which are separated by spaces.
@@ -60,7 +61,7 @@ func TestProtectionOutlivesOtherClients(t *testing.T) {
 		address  = state.LabelPublish + "8080/tcp=127.0.0.1 "
 		list     = egress.Label + "=none "
 		all      = volumes + backup + copies + failover + site + address + list
-		allow    = scope.LabelAllowRemoval + "="
+		allow    = state.LabelAllowRemoval + "="
 		allowAll = allow + "volumes,backup,replication,sites,addresses,egress"
 	)
 	for name, c := range map[string]struct {
@@ -164,6 +165,19 @@ func TestOtherClientKeepsSecretVariables(t *testing.T) {
 
 		if got := state.TaskSpecOf(c.sent).ContainerSpec.Labels[state.LabelSecretEnv]; got != c.want {
 			t.Errorf("%s: the tasks get %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// A label in a protection that nobody keeps would be lost in the next update by one of Docker's clients.
+func TestEachProtectionIsKept(t *testing.T) {
+	for _, row := range state.Labels {
+		hasName := func(p protection) bool { return p.name == row.Protection }
+		switch {
+		case !row.IsOn(label.Service), row.Protection == label.Unprotected:
+		case row.Protection == label.Always && row.Key == state.LabelProjectBinds:
+		case !slices.ContainsFunc(protections, hasName):
+			t.Errorf("label %s has the protection %q, which is not among protections", row.Name(), row.Protection)
 		}
 	}
 }

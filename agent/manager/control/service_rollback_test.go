@@ -6,7 +6,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
 )
@@ -18,7 +17,7 @@ func TestRollbackKeepsProtections(t *testing.T) {
 		address  = state.LabelPublish + "8080/tcp=127.0.0.1 "
 		copies   = state.LabelVolumeCopies + "=1 "
 		unnamed  = state.LabelKeepUnnamed + "=true "
-		consent  = scope.LabelAllowRemoval + "=egress "
+		consent  = state.LabelAllowRemoval + "=egress "
 	)
 	for name, c := range map[string]struct{ previous, present, want, warning, refusal string }{
 		"an egress list":  {previous: one, present: two + list, want: one + list, warning: "its egress list"},

@@ -2,7 +2,6 @@ package validate
 
 import (
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -15,14 +14,19 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// volumeLabels is the prefix of the labels about a service's volumes.
-const volumeLabels = state.LabelPrefix + "volumes."
-
 // Placeholder is the content of a secret or config in a dry run whose request leaves it out.
 const Placeholder = "-"
 
 // validateCopies checks the labels that ask for copies, and refuses services whose volumes cannot have any.
 func validateCopies(spec *swarm.ServiceSpec) error {
+	isSet := func(key string) bool {
+		_, found := spec.Labels[key]
+		return found
+	}
+	if !slices.ContainsFunc(state.CopyLabels(), isSet) {
+		return nil
+	}
+
 	policy, err := state.ParseCopyPolicy(spec.Labels)
 	if err != nil {
 		return apierr.Invalid("invalid %w", err)
@@ -74,22 +78,6 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 				"this name: call it %[1]s-{{.Task.Slot}}, or run one replica. To let them share one volume, "+
 				"set the label %s=%s", source, state.LabelVolumePlacement, state.VolumesShared)
 		}
-	}
-	return nil
-}
-
-// validateMountBackup checks a label that begins with state.LabelMountBackup. Its target need not be among the spec's
-// mounts, because images have volumes too.
-func validateMountBackup(key, value string) error {
-	target := strings.TrimPrefix(key, state.LabelMountBackup)
-	isPath := path.IsAbs(target) || strings.HasPrefix(target, "{{")
-
-	switch {
-	case !isPath || target != path.Clean(target):
-		return apierr.Invalid("invalid label %s: must end with a mount's path in the container, as in %s/media", key,
-			state.LabelMountBackup)
-	case value != "true" && value != "false":
-		return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, key, value)
 	}
 	return nil
 }

@@ -10,8 +10,8 @@
 //	networks, volumes   network.go; volume.go: cluster volumes
 //
 // Features for which Docker's spec has no field, such as sites, schedules, hooks and replication, are service labels
-// that begin with "meshswarm.", so that the docker command can set them. Unknown labels with that prefix are refused. A
-// new label needs a row in docs/reference/labels.md, which TestLabelsAreDocumented checks, and one in state/feature.
+// that begin with "meshswarm.", so that the docker command can set them. Unknown labels with that prefix are refused.
+// The syntax of each is in its row of state.Labels. This package adds the checks that need the rest of the spec.
 //
 // The functions change no state. Most need only the spec, so that the command line can call them before it sends one.
 // Package control checks conflicts between objects, such as names and ports.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
+	"github.com/meshswarm/meshswarm/state/label"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
@@ -50,18 +51,14 @@ func ServiceFeatures(v state.View, s, old *state.Service) error {
 
 // SwarmFeatures is ServiceFeatures for the next labels of the swarm.
 func SwarmFeatures(v state.View, labels map[string]string) error {
-	before := labelUses(v.Cluster().Spec.Labels, feature.OfSetting)
-	return checkUses(v, labelUses(labels, feature.OfSetting), before)
+	before := labelUses(label.Swarm, v.Cluster().Spec.Labels)
+	return checkUses(v, labelUses(label.Swarm, labels), before)
 }
 
 func serviceUses(s *swarm.ServiceSpec) []use {
-	uses := labelUses(s.Labels, feature.OfLabel)
+	uses := labelUses(label.Service, s.Labels)
 	if c := s.TaskTemplate.ContainerSpec; c != nil {
-		taskLabels := map[string]string{}
-		for _, key := range state.TaskLabels {
-			taskLabels[key] = c.Labels[key]
-		}
-		uses = append(uses, labelUses(taskLabels, feature.OfLabel)...)
+		uses = append(uses, labelUses(label.Container, c.Labels)...)
 	}
 
 	for _, site := range state.SitesOf(s.Labels) {
@@ -75,9 +72,13 @@ func serviceUses(s *swarm.ServiceSpec) []use {
 	return uses
 }
 
-func labelUses(labels map[string]string, featureOf func(key, value string) *feature.Feature) (uses []use) {
+func labelUses(on label.Objects, labels map[string]string) (uses []use) {
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		if f := featureOf(key, labels[key]); f != feature.Base {
+		row := state.Labels.Of(key)
+		if !row.IsOn(on) {
+			continue
+		}
+		for _, f := range row.Features(labels[key]) {
 			uses = append(uses, use{feature: f, what: fmt.Sprintf("%s (label %s)", f, key), value: labels[key]})
 		}
 	}

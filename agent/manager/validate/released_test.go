@@ -11,6 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
+const repository = "../../.."
+
 // TestReleasedLabels: the sources still contain all labels of a released version, and services accept this program's
 // labels with the same values. Prefixes of labels end with a dot. agent/worker/executor tests the labels of containers
 // and volumes.

@@ -10,6 +10,10 @@ import (
 
 // validateSites checks state.LabelWeb.
 func validateSites(s *swarm.ServiceSpec) error {
+	if _, isSet := s.Labels[state.LabelWeb]; !isSet {
+		return nil
+	}
+
 	sites, err := sitespec.ParseSites(s.Labels[state.LabelWeb])
 	switch own := state.OwnNetworkOf(&s.TaskTemplate); {
 	case err != nil:

@@ -13,14 +13,9 @@ import (
 	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
-// validateVolumePlacement checks state.LabelVolumePlacement. It refuses replicas that would share the files of a
-// database server, which the second server would corrupt, or fail to lock.
+// validateVolumePlacement refuses replicas that would share the files of a database server,
+// which the second server would corrupt, or fail to lock.
 func validateVolumePlacement(spec *swarm.ServiceSpec) error {
-	value := spec.Labels[state.LabelVolumePlacement]
-	if value != state.VolumesShared && value != state.VolumesPerNode {
-		return apierr.Invalid("invalid label %s=%q: must be %q or %q", state.LabelVolumePlacement, value,
-			state.VolumesShared, state.VolumesPerNode)
-	}
 	if !state.SharesVolumes(spec) || tasksAtOnce(spec.Mode) < 2 {
 		return nil
 	}

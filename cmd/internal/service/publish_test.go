@@ -7,17 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange/portrangetest"
 )
-
-// service create and a Compose file write the same label.
-func TestPublishLabel(t *testing.T) {
-	if compose.LabelPublish != state.LabelPublish {
-		t.Errorf("%s and %s", compose.LabelPublish, state.LabelPublish)
-	}
-}
 
 func TestPublishOption(t *testing.T) {
 	const label = "meshswarm.publish."

@@ -22,7 +22,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -278,7 +277,7 @@ func prune(v any) any {
 	case map[string]any:
 		for k, one := range v {
 			v[k] = prune(one)
-			isOurs := strings.HasPrefix(k, compose.LabelPublish) || k == projectfiles.LabelBoundFiles ||
+			isOurs := strings.HasPrefix(k, state.LabelPublish) || k == projectfiles.LabelBoundFiles ||
 				k == state.LabelProjectBinds || k == "CreateMountpoint"
 			if empty(v[k]) || isOurs {
 				delete(v, k)

@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
 // A service of an inactive profile is not in the swarm. `run` creates it without replicas and under a name of its own,
@@ -30,14 +31,6 @@ import (
 
 // cleanUpTimeout limits that removal.
 const cleanUpTimeout = time.Minute
-
-// servingLabels are the labels that mean nothing to a one-off command, or would make its service do something by
-// itself. It keeps all others, so that a new limit applies without a change here.
-var servingLabels = slices.Concat(state.CopyLabels(), []string{
-	state.LabelWeb, state.LabelProbe, state.LabelUpdateOrder, state.LabelUpdateSnapshot, state.LabelRebalance,
-	state.LabelSchedule, state.LabelManual, state.LabelRunTimeout,
-	state.LabelPreStart, state.LabelPostStart, state.LabelPreStop,
-})
 
 // Profiles implements service.Profiles with the Compose files.
 type Profiles struct {
@@ -186,9 +179,7 @@ func forCommands(spec swarm.ServiceSpec) swarm.ServiceSpec {
 	if state.OnlyEnablesOptions(spec.Labels) { // the options go
 		delete(spec.Labels, state.LabelVolumeBackup)
 	}
-	maps.DeleteFunc(spec.Labels, func(key, _ string) bool {
-		return slices.Contains(servingLabels, key) || strings.HasPrefix(key, state.LabelPublish)
-	})
+	state.DropForOneOff(label.Service, spec.Labels)
 	delete(spec.TaskTemplate.ContainerSpec.Labels, state.LabelPreStart)
 	spec.Labels[state.LabelTemporary] = "true"
 	return spec

@@ -29,10 +29,10 @@ func (plan *stackPlan) linkVolumes() {
 	for i, linked := range sched.LinkedVolumes(plan.specs()) {
 		spec := &plan.stack.Services[i].Spec
 		if have, there := plan.have.services[spec.Name]; there && linked != "" {
-			linked = have.Spec.Labels[sched.LabelLinkedVolumes]
+			linked = have.Spec.Labels[state.LabelLinkedVolumes]
 		}
-		if linked != "" && spec.Labels[sched.LabelLinkedVolumes] == "" {
-			spec.Labels[sched.LabelLinkedVolumes] = linked
+		if linked != "" && spec.Labels[state.LabelLinkedVolumes] == "" {
+			spec.Labels[state.LabelLinkedVolumes] = linked
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
@@ -38,7 +38,7 @@ volumes: {html: , data: }
 				have: &stackState{services: map[string]swarm.Service{}}}
 			for _, s := range stack.Services {
 				if label, there := tc.have[s.Spec.Name]; there {
-					s.Spec.Labels = map[string]string{sched.LabelLinkedVolumes: label}
+					s.Spec.Labels = map[string]string{state.LabelLinkedVolumes: label}
 					stackdefaults.New().Apply(&s.Spec, stackdefaults.OfServices)
 					plan.have.services[s.Spec.Name] = swarm.Service{Spec: s.Spec}
 				}
@@ -49,7 +49,7 @@ volumes: {html: , data: }
 			}
 			got := map[string]string{}
 			for _, s := range stack.Services {
-				if label, there := s.Spec.Labels[sched.LabelLinkedVolumes]; there {
+				if label, there := s.Spec.Labels[state.LabelLinkedVolumes]; there {
 					got[s.Spec.Name] = label
 				}
 			}

@@ -3,7 +3,7 @@
 //
 //	view.go     the part of the store that a deployer sees
 //	checker.go  the checks of a service's spec, and what leads out of a stack
-//	fields.go   a decision for each field of that spec; labels.go has one for each label
+//	fields.go   a decision for each field of that spec; state.Labels has one for each label
 //	objects.go  new networks, secrets and configs
 //	shared.go   the networks, secrets, configs and ports that a service uses; sites.go: its sites
 //	volumes.go  its volumes; owners.go: who owns the names under which nodes keep data

@@ -134,8 +134,8 @@ func TestEachLabel(t *testing.T) {
 		t.Fatal("no labels", err)
 	}
 	for _, row := range rows {
-		if !slices.Contains(serviceLabels, row[1]) && !hasFreePrefix(row[1]) {
-			t.Errorf("deployers cannot set %s: allow it in labels.go, or make it an exception here", row[1])
+		if refusedLabels(onService, map[string]string{row[1]: ""}) != nil {
+			t.Errorf("deployers cannot set %s: allow it in its row, or make it an exception here", row[1])
 		}
 	}
 }

@@ -82,13 +82,13 @@ func (d *denials) add(key, item, message string) {
 }
 
 // checkLabels checks the labels of a network, secret or config, and reports whether the object is in the scope. The
-// object may keep its current labels. allowed lists the reserved labels that a deployer may set.
-func (c *Checker) checkLabels(d *denials, labels, current map[string]string, allowed []string) (inScope bool) {
+// object may keep its current labels.
+func (c *Checker) checkLabels(d *denials, labels, current map[string]string, on objectKinds) (inScope bool) {
 	if why := c.checkStack(labels); why != "" {
 		d.add("labels", state.LabelStack, why)
 		return false
 	}
-	for _, key := range unlistedLabels(labels, allowed) {
+	for _, key := range refusedLabels(on, labels) {
 		if old, has := current[key]; !has || old != labels[key] {
 			d.add("labels", key, "the label "+reason.Clip(key, 200)+" "+needsAdmin)
 		}
@@ -103,7 +103,7 @@ var freeNetworkOptions = []string{state.OptionMTU, "encrypted"}
 func (c *Checker) Network(n *swarm.NetworkSpec) []api.Denial {
 	d := denials{kind: state.KindNetwork, name: n.Name}
 	c.planned[refer(d.kind, n.Name)] = true // services that are checked later may refer to it
-	if !c.checkLabels(&d, n.Labels, nil, networkLabels) {
+	if !c.checkLabels(&d, n.Labels, nil, onNetwork) {
 		return d.all
 	}
 	if stack := n.Labels[state.LabelStack]; !hasPrefix(n.Name, stack) {
@@ -151,7 +151,7 @@ func (c *Checker) Config(s *swarm.ConfigSpec, old *state.Config) []api.Denial {
 func (c *Checker) checkContent(kind state.Kind, a swarm.Annotations, old *swarm.Annotations) *denials {
 	d, current := &denials{kind: kind, name: a.Name}, pointer.Value(old).Labels
 	c.planned[refer(kind, a.Name)] = true // services that are checked later may refer to it
-	if !c.checkLabels(d, a.Labels, current, contentLabels) {
+	if !c.checkLabels(d, a.Labels, current, onContent) {
 		return d
 	}
 	stack, base := a.Labels[state.LabelStack], a.Labels[state.LabelVersionOf]

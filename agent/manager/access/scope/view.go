@@ -198,8 +198,7 @@ func (s *selection) cluster() *state.Cluster {
 		Owners:      only(c.Owners, func(o state.Owner) bool { return s.scope.HasStack(o.Stack) }),
 	}
 	out.Spec.Name = c.Spec.Name
-	out.Spec.Labels = onlyKeys(c.Spec.Labels,
-		map[string]bool{state.LabelWebHTTPPort: true, state.LabelWebHTTPSPort: true, state.LabelDNSProvider: true})
+	out.Spec.Labels = shownSettings(c.Spec.Labels)
 	if d := c.Spec.TaskDefaults.LogDriver; d != nil {
 		out.Spec.TaskDefaults.LogDriver = &swarm.Driver{Name: d.Name}
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/pointer"
-	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -25,7 +24,7 @@ func (c *Checker) mountUses(s *swarm.ServiceSpec) (uses []use) {
 			uses = append(uses, tmpfsUses(m)...)
 		case mount.TypeVolume:
 			uses = append(uses, c.volumeUse(m, s), c.singleFileUse(m))
-			for _, u := range innerLabelUses(volumesKey, pointer.Value(m.VolumeOptions).Labels, volumeLabels, s) {
+			for _, u := range innerLabelUses(volumesKey, pointer.Value(m.VolumeOptions).Labels, onVolume, s) {
 				u.item = m.Target
 				uses = append(uses, u)
 			}
@@ -129,13 +128,13 @@ func (c *Checker) singleFileUse(m mount.Mount) use {
 	return u
 }
 
-// linkedUses returns the uses of the volumes in sched.LabelLinkedVolumes, on whose node the service asks to run.
+// linkedUses returns the uses of the volumes in state.LabelLinkedVolumes, on whose node the service asks to run.
 func (c *Checker) linkedUses(s *swarm.ServiceSpec) (uses []use) {
 	isSeparator := func(r rune) bool { return r == ',' || r == ' ' }
-	for _, name := range strings.FieldsFunc(s.Labels[sched.LabelLinkedVolumes], isSeparator) {
+	for _, name := range strings.FieldsFunc(s.Labels[state.LabelLinkedVolumes], isSeparator) {
 		if !c.ours.has(state.KindVolume, name) {
-			uses = append(uses, use{key: "deploy.labels", item: sched.LabelLinkedVolumes, what: "the volume " + name,
-				why: c.checkVolume(name, stackOf(s)), id: identity(sched.LabelLinkedVolumes, name), shared: true})
+			uses = append(uses, use{key: "deploy.labels", item: state.LabelLinkedVolumes, what: "the volume " + name,
+				why: c.checkVolume(name, stackOf(s)), id: identity(state.LabelLinkedVolumes, name), shared: true})
 		}
 	}
 	return uses
