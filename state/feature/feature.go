@@ -3,8 +3,8 @@
 //
 //	if feature.Shields.At(view.Level()) {
 //
-// A row also lists the site options and routes with which users ask for the feature, and a label names its feature in
-// state.Labels. The API refuses all those below the row's level (agent/apiserver/features.go,
+// A row also lists the site options with which users ask for the feature. A label names its feature in state.Labels,
+// and a route in api.Route. The API refuses all those below the row's level (agent/apiserver/features.go,
 // agent/manager/validate/features.go), so they need no check of their own. The command learns the swarm's level from
 // api.Client.Level.
 package feature
@@ -27,9 +27,6 @@ type Feature struct {
 	class error
 
 	SiteOptions []string
-	// Routes need the feature in the whole swarm, and NodeRoutes only on the node that they name. An entry is a method
-	// and the router's pattern.
-	Routes, NodeRoutes []string
 }
 
 // String returns the feature's name for users.
@@ -79,24 +76,10 @@ func All() []*Feature { return slices.Clone(table) }
 
 // OfSiteOption returns the feature that has added an option to sites, or Base.
 func OfSiteOption(name string) *Feature {
-	return find(func(f *Feature) bool { return slices.Contains(f.SiteOptions, name) })
-}
-
-// OfRoute returns the feature that a route needs in the whole swarm.
-func OfRoute(method, pattern string) *Feature {
-	route := method + " " + pattern
-	return find(func(f *Feature) bool { return slices.Contains(f.Routes, route) })
-}
-
-// OfNodeRoute returns the feature that a route needs on the node that it names.
-func OfNodeRoute(method, pattern string) *Feature {
-	route := method + " " + pattern
-	return find(func(f *Feature) bool { return slices.Contains(f.NodeRoutes, route) })
-}
-
-func find(matches func(*Feature) bool) *Feature {
-	if i := slices.IndexFunc(table, matches); i >= 0 {
-		return table[i]
+	for _, f := range table {
+		if slices.Contains(f.SiteOptions, name) {
+			return f
+		}
 	}
 	return Base
 }

@@ -9,8 +9,6 @@ import (
 var shields = &Feature{
 	level: 7, name: "a shield", instead: "use a fence", class: errdefs.ErrNotImplemented,
 	SiteOptions: []string{"shield"},
-	Routes:      []string{"POST /meshswarm/shields"},
-	NodeRoutes:  []string{"GET /meshswarm/nodes/{id}/shield"},
 }
 
 func TestLookups(t *testing.T) {
@@ -24,10 +22,6 @@ func TestLookups(t *testing.T) {
 	}{
 		{"a site option", OfSiteOption("shield"), shields},
 		{"a released site option", OfSiteOption("auth"), Base},
-		{"a route", OfRoute("POST", "/meshswarm/shields"), shields},
-		{"another method", OfRoute("GET", "/meshswarm/shields"), Base},
-		{"a node's route", OfNodeRoute("GET", "/meshswarm/nodes/{id}/shield"), shields},
-		{"a node's route in the swarm", OfRoute("GET", "/meshswarm/nodes/{id}/shield"), Base},
 	} {
 		if c.got != c.want {
 			t.Errorf("%s asks for %q, want %q", c.name, c.got, c.want)
