@@ -8,8 +8,8 @@ var copyRefusals = []struct{ refusal, line, says string }{
 	{"invalid %w", `    x-copies: many`, "is not a number"},
 	{"invalid label %s: %w", `    x-copies: {keep: all}`, "is not a retention"},
 	{"unknown label %s: for volumes", `    deploy: {labels: {meshswarm.volumes.copy: "1"}}`, ".copies"},
-	{"invalid label %s: must end with", `    deploy: {labels: {meshswarm.volumes.backup.media: "true"}}`, "/media"},
-	{"invalid label %s=%q: must be %q", `    deploy: {labels: {meshswarm.update.snapshot: "no"}}`, `"optional"`},
+	{"invalid label %w", `    deploy: {labels: {meshswarm.volumes.backup.media: "true"}}`, "/media"},
+	{"invalid label %w", `    deploy: {labels: {meshswarm.update.snapshot: "no"}}`, `"optional"`},
 	{"the service asks for copies", "    x-copies: 1\n    volumes: [\"/srv/data:/data\"]", ""},
 	{"a global service cannot have copies", "    x-copies: 1\n    deploy: {mode: global}" + withVolume, ""},
 	{

@@ -4,13 +4,10 @@ package stack
 // managers refuse.
 var labelRefusals = []struct{ refusal, line, says string }{
 	{"a swap limit", `    deploy: {labels: {meshswarm.memory.swap: "0"}}`, "needs a memory limit"},
-	{"invalid label %s=%q: must be empty", `    deploy: {labels: {meshswarm-stack.habits: all}}`, "must be empty"},
-	{
-		"invalid label %s=%q: must be a number",
-		`    deploy: {labels: {meshswarm-stack.unnamed-generation: new}}`, "must be a number",
-	},
-	{"invalid label %s=%q: must list absolute", `    deploy: {labels: {meshswarm-stack.beside-paths: a}}`, "must list"},
-	{"invalid label %s=%q: must be %q or %q", `    deploy: {labels: {meshswarm.volumes.placement: all}}`, "per-node"},
+	{"invalid label %w", `    deploy: {labels: {meshswarm-stack.habits: all}}`, "must be empty"},
+	{"invalid label %w", `    deploy: {labels: {meshswarm-stack.unnamed-generation: new}}`, "must be a number"},
+	{"invalid label %w", `    deploy: {labels: {meshswarm-stack.beside-paths: a}}`, "must list"},
+	{"invalid label %w", `    deploy: {labels: {meshswarm.volumes.placement: all}}`, "per-node"},
 	{
 		"service %s cannot run %d replicas",
 		"    volumes: [\"vv:/var/lib/mysql\"]\n" +

@@ -48,7 +48,7 @@ func refusals(t *testing.T) []string {
 			t.Fatal(err)
 		}
 		for _, d := range f.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && !ofServer(fn) {
+			if fn, ok := d.(*ast.FuncDecl); ok && !isMethodOfRules(fn) {
 				functions[fn.Name.Name] = fn
 			}
 		}
@@ -71,9 +71,9 @@ func refusals(t *testing.T) []string {
 					slices.Contains([]string{"Invalid", "Forbidden", "NotSupported"}, name.Sel.Name) {
 					add(n.Args[0])
 				}
-			case *ast.SelectorExpr: // the type state.Service is not the function Service
+			case *ast.SelectorExpr: // state.Service and label.Service are not the function Service
 				from, _ := n.X.(*ast.Ident)
-				return from == nil || from.Name != "state"
+				return from == nil || (from.Name != "state" && from.Name != "label")
 			case *ast.Ident:
 				if functions[n.Name] != nil && !slices.Contains(open, n.Name) {
 					open = append(open, n.Name)
@@ -85,13 +85,14 @@ func refusals(t *testing.T) []string {
 	return texts
 }
 
-// ofServer reports whether a function is a method of a type that serves requests.
-func ofServer(fn *ast.FuncDecl) bool {
+// isMethodOfRules reports whether a function is a method of validate.Rules, which may have the name of the function
+// that it calls.
+func isMethodOfRules(fn *ast.FuncDecl) bool {
 	if fn.Recv == nil {
 		return false
 	}
-	_, pointer := fn.Recv.List[0].Type.(*ast.StarExpr)
-	return pointer
+	receiver, ok := fn.Recv.List[0].Type.(*ast.Ident)
+	return ok && receiver.Name == "Rules"
 }
 
 // refused loads a Compose file as a deploy does.
@@ -280,27 +281,18 @@ func TestRefusedBefore(t *testing.T) {
 				"80, mode: host}]", "update order start-first cannot work",
 		},
 		{
-			"invalid label %s=%q: must be a duration of at least",
+			"invalid label %w",
 			`    deploy: {labels: {meshswarm.update.timeout: soon}}`, "must be a duration of at least",
 		},
-		{
-			`invalid label %s=%q: must be "true"`, `    deploy: {labels: {meshswarm.volumes.shared-binds: "1"}}`,
-			`must be "true"`,
-		},
-		{
-			`invalid label %s=%q: must be "auto"`, `    deploy: {labels: {meshswarm.rebalance: maybe}}`,
-			`must be "auto" or "off"`,
-		},
+		{"invalid label %w", `    deploy: {labels: {meshswarm.volumes.shared-binds: "1"}}`, `must be "true"`},
+		{"invalid label %w", `    deploy: {labels: {meshswarm.rebalance: maybe}}`, `must be "auto" or "off"`},
 		{
 			"invalid label %s=%q: only replicated", `    deploy: {mode: global, labels: {meshswarm.rebalance: auto}}`,
 			"only replicated services",
 		},
+		{"invalid label %w", `    deploy: {labels: {meshswarm.volumes.wait: ever}}`, "must be a duration such"},
 		{
-			"invalid label %s=%q: must be a duration such", `    deploy: {labels: {meshswarm.volumes.wait: ever}}`,
-			"must be a duration such",
-		},
-		{
-			"invalid label %s=%q: %w", `    deploy: {labels: {meshswarm.publish.80/tcp: nowhere}}`,
+			"invalid label %w", `    deploy: {labels: {meshswarm.publish.80/tcp: nowhere}}`,
 			`meshswarm.publish.80/tcp="nowhere"`,
 		},
 		{"invalid label %w", `    deploy: {labels: {meshswarm.runtime: kata}}`, `must be "gvisor"`},
