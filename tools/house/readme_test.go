@@ -2,6 +2,7 @@ package house
 
 import (
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -58,17 +59,24 @@ func TestREADMEFigures(t *testing.T) {
 	}
 }
 
-// TestIndexesLinkEachPage: the README lists the guides, and the reference has an index of its own.
+// TestIndexesLinkEachPage: the front page of the manual lists its pages, except those of the reference, which has an
+// index of its own, and those for contributors.
 func TestIndexesLinkEachPage(t *testing.T) {
-	const reference = "docs/reference/"
 	texts := readDocuments(t, os.DirFS(root)).texts
 	for name := range texts {
-		index, target := "README.md", name
-		if page, ok := strings.CutPrefix(name, reference); ok && page != "README.md" {
-			index, target = reference+"README.md", page
-		} else if !strings.HasPrefix(name, "docs/") || strings.HasPrefix(name, "docs/contributing/") {
+		if !strings.HasPrefix(name, "docs/") || path.Base(name) == "README.md" {
 			continue
 		}
+
+		index := "docs/README.md"
+		switch path.Dir(name) {
+		case "docs/reference":
+			index = "docs/reference/README.md"
+		case "docs/contributing":
+			index = "CONTRIBUTING.md"
+		}
+
+		target := strings.TrimPrefix(name, path.Dir(index)+"/")
 		if !strings.Contains(texts[index], "]("+target+")") {
 			t.Errorf("%s has no link to %s: add it to the list of pages", index, name)
 		}
