@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the stages of a plan. After a failure it goes on, and it ends with a report (tools/testrunner). The stages' whole
-# output is in bin/test. This file has what the plans in scripts/test/plans share; CONTRIBUTING.md explains them.
+# output is in bin/test. This file has what the plans in scripts/test/plans share; see docs/contributing/tests.md.
 #
 #     scripts/test/run.sh check|test|stress|ci|all|long
 set -uo pipefail

@@ -22,7 +22,7 @@ func TestReleasesRecorded(t *testing.T) {
 	}
 	for dir := range dirs {
 		for _, name := range unrecorded(os.DirFS(root), dir, releasedtest.Last().Dir()) {
-			t.Errorf("%s is missing: CONTRIBUTING.md says how a release is recorded", name)
+			t.Errorf("%s is missing: see docs/contributing/releases.md", name)
 		}
 	}
 }
