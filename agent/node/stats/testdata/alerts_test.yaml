@@ -1,5 +1,5 @@
 # For `promtool test rules`: each alert fires for what is wrong, once for two managers, and not for what is well.
-rule_files: [../../../examples/monitoring/alerts.yaml]
+rule_files: [../../../../examples/monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
   - interval: 1m
