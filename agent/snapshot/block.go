@@ -31,7 +31,7 @@ const (
 	// maxFrame bounds a compressed block, and maxDocument a header or the table of a pack.
 	maxFrame    = BlockSize + 1024
 	maxDocument = 1 << 20
-	// batchSize is the number of blocks that are read or requested together.
+	// batchSize is the number of blocks that are read from a node together.
 	batchSize = 64
 )
 
@@ -51,8 +51,8 @@ var (
 // block is a block as it is stored, and its data if the reader has asked for that.
 type block struct{ data, frame []byte }
 
-// opener turns a compressed frame into a block, which keeps the frame. The three openers do less and less work:
-// openBlock, checkBlock and passBlock.
+// opener turns a compressed frame into a block, which keeps the frame. The openers do less and less work:
+// openBlock, checkBlock, keepAuthentic and passBlock.
 type opener func(h Hash, frame []byte) (block, error)
 
 // openBlock decompresses and verifies a block.
@@ -66,6 +66,14 @@ func checkBlock(h Hash, frame []byte) (block, error) {
 	defer scratchBlocks.Put(scratch)
 	b, err := decompress(h, frame, scratch[:0])
 	return block{frame: b.frame}, err
+}
+
+// keepAuthentic refuses only a frame that could not be decrypted. Another opener verifies the block later.
+func keepAuthentic(h Hash, frame []byte) (block, error) {
+	if len(frame) == 0 {
+		return block{}, damaged("block %x is not authentic", h[:8])
+	}
+	return block{frame: frame}, nil
 }
 
 // passBlock neither decompresses nor verifies a block. It is for blocks that go to a node which verifies them.
@@ -87,8 +95,8 @@ type sealer struct{ aead cipher.AEAD }
 // so that a block, whose content users choose, can never pass for a table.
 func blocksOf(pack string) string { return pack + " block" }
 
-// additionalData returns the authenticated data for an object: its name, without the epoch if it is a pack, so that the
-// next epoch can take the pack over.
+// additionalData returns the authenticated data for an object: its name, without the epoch if it has one, so that the
+// next epoch can take a pack over.
 func additionalData(name string) []byte {
 	parts := strings.SplitN(name, "/", 4)
 	if len(parts) == 4 {

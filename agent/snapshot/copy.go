@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path"
 	"slices"
@@ -16,7 +17,7 @@ import (
 // that it copies, and replaces nothing. A copy that is repeated after a failure uses the packs that have arrived. If
 // dst already has the snapshot, Copy restores the blocks that dst has lost.
 func Copy(ctx context.Context, dst *Repository, src Source, id string) (sent int64, err error) {
-	h, read, done, err := src.open(ctx, id)
+	h, from, done, err := src.open(ctx, id)
 	if err != nil {
 		return 0, err
 	}
@@ -25,7 +26,7 @@ func Copy(ctx context.Context, dst *Repository, src Source, id string) (sent int
 	if err := dst.checkOwner(ctx); err != nil {
 		return 0, err
 	}
-	return dst.receive(ctx, h, read, func(newest *Header) error {
+	return dst.receive(ctx, h, from, func(newest *Header) error {
 		if dst.isOffSite() && newest.Epoch > h.Epoch {
 			return fmt.Errorf("epoch %d: %w (epoch %d)", h.Epoch, ErrSuperseded, newest.Epoch)
 		}
@@ -33,9 +34,9 @@ func Copy(ctx context.Context, dst *Repository, src Source, id string) (sent int
 	})
 }
 
-// receive stores a snapshot whose blocks come from fetch. admit is asked before the first block and before the header;
+// receive stores a snapshot whose blocks come from a feed. admit is asked before the first block and before the header;
 // it gets the newest snapshot of the repository, or h if there is none.
-func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, admit func(*Header) error) (int64, error) {
+func (r *Repository) receive(ctx context.Context, h *Header, from feed, admit func(*Header) error) (int64, error) {
 	if h.Set != r.set {
 		return 0, fmt.Errorf("snapshot %s belongs to another set of volumes", h.ID)
 	}
@@ -48,7 +49,7 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 		return 0, err
 	}
 	if r.isOffSite() && newest.Epoch < h.Epoch {
-		if err := r.inherit(ctx, newest.Epoch, h, fetch); err != nil {
+		if err := r.inherit(ctx, newest.Epoch, h, from); err != nil {
 			return 0, err
 		}
 	}
@@ -56,25 +57,8 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	if err != nil {
 		return 0, err
 	}
-	in := receiver{packer: packer{store: store, fits: r.fits}, fetch: fetch, local: !r.isOffSite()}
-	var lacking []Hash
-	manifest := func(hashes []Hash, _ opener) ([]block, error) { return in.manifest(ctx, hashes) }
-	err = walk(h, manifest, func(it item) (err error) {
-		if it.entry == nil && !in.has(it.hash) && !slices.Contains(lacking, it.hash) {
-			lacking = append(lacking, it.hash)
-			if len(lacking) == batchSize {
-				_, err = in.take(ctx, lacking, checkBlock)
-				lacking = nil
-			}
-		}
-		return err
-	})
-	if err == nil {
-		_, err = in.take(ctx, lacking, checkBlock)
-	}
-	if err == nil {
-		err = in.flush(ctx)
-	}
+	in := receiver{packer: packer{store: store, fits: r.fits}, from: from, local: !r.isOffSite()}
+	err = in.storeAll(ctx, h)
 	if err == nil && !in.local {
 		err = store.confirm(ctx)
 	}
@@ -92,13 +76,13 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 
 // inherit gives a new off-site epoch its own copies of the last epoch's packs that have blocks of h. The store makes
 // them itself. Where it cannot, or the former holder has just removed a pack, the blocks are sent like any others.
-func (r *Repository) inherit(ctx context.Context, last uint64, h *Header, fetch readFunc) error {
+func (r *Repository) inherit(ctx context.Context, last uint64, h *Header, from feed) error {
 	old, err := r.store(ctx, last)
 	if err != nil {
 		return err
 	}
 	old.index.unmark()
-	if _, err := old.mark(h, fetch); err != nil {
+	if _, err := old.mark(h, from); err != nil {
 		return err
 	}
 	prefix := r.packPrefix(h.Epoch)
@@ -144,19 +128,65 @@ func (r *Repository) admits(
 // receiver stores the blocks of an incoming snapshot.
 type receiver struct {
 	packer
-	fetch readFunc
+	from feed
 	// local is set if the repository's own blocks are cheaper to read than the source's.
 	local bool
 	sent  int64
 }
 
+// storeAll stores the blocks of a snapshot that are lacking.
+func (in *receiver) storeAll(ctx context.Context, h *Header) error {
+	manifest := in.from.through(func(hashes []Hash, _ opener) ([]block, error) { return in.manifest(ctx, hashes) })
+	if !in.local { // a manifest that is stored in one piece takes few requests to read
+		if _, err := io.Copy(io.Discard, openManifest(h, manifest)); err != nil {
+			return err
+		}
+	}
+
+	queued := map[Hash]bool{}
+	queue := readAhead{feed: in.from, open: checkBlock, visit: func(it item, b block) error {
+		delete(queued, it.hash)
+		return in.keep(ctx, it.hash, b)
+	}}
+	defer queue.close()
+
+	var file *Entry
+	err := walk(h, manifest, func(it item) error {
+		if it.entry != nil {
+			file = it.entry
+			return nil
+		}
+		if queued[it.hash] || in.has(it.hash) {
+			return nil
+		}
+		queued[it.hash] = true
+		return queue.add(it, file.BlockLen(it.index))
+	})
+	if err != nil {
+		return err
+	}
+
+	if err := queue.flush(); err != nil {
+		return err
+	}
+	return in.flush(ctx)
+}
+
+// keep stores a block, unless it is there.
+func (in *receiver) keep(ctx context.Context, h Hash, b block) error {
+	if in.has(h) {
+		return nil
+	}
+	in.sent += int64(len(b.frame))
+	return in.add(ctx, h, b.frame)
+}
+
 // take fetches blocks, and stores those that are lacking.
-func (in *receiver) take(ctx context.Context, hashes []Hash, open opener) ([]block, error) {
-	blocks, err := in.fetch(hashes, open)
+func (in *receiver) take(ctx context.Context, hashes []Hash) ([]block, error) {
+	blocks, err := in.from.read(hashes, openBlock)
 	for i, b := range blocks {
-		if err == nil && !in.has(hashes[i]) {
-			in.sent += int64(len(b.frame))
-			err = in.add(ctx, hashes[i], b.frame)
+		if err == nil {
+			err = in.keep(ctx, hashes[i], b)
 		}
 	}
 	return blocks, err
@@ -174,11 +204,11 @@ func (in *receiver) manifest(ctx context.Context, hashes []Hash) ([]block, error
 	}
 	read, err := in.store.read(ctx, own, openBlock)
 	if errors.Is(err, ErrDamaged) {
-		return in.take(ctx, hashes, openBlock)
+		return in.take(ctx, hashes)
 	} else if err != nil {
 		return nil, err
 	}
-	fetched, err := in.take(ctx, foreign, openBlock)
+	fetched, err := in.take(ctx, foreign)
 	if err != nil {
 		return nil, err
 	}

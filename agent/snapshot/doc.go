@@ -14,6 +14,7 @@
 //
 //	streams, tar     stream.go, tar_reader.go, tar_writer.go
 //	repositories     repository.go, writer.go, restore.go, part.go; manifest.go, block.go, pack.go, index.go
+//	reading blocks   pack_read.go, read_ahead.go; pack_index.go, pack_index_writer.go: off-site, a cache of the tables
 //	retention        keep.go, keep_spans.go, prune.go; space.go: free disk space
 //	wrong clocks     horizon.go
 //	PostgreSQL's WAL wal.go, wal_store.go, wal_remote.go; overlay.go: laying it over a snapshot
@@ -24,7 +25,8 @@
 //	rehearsals       inspection.go: finding what an off-site store has lost of a set
 //
 // Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block. While the
-// indexes are large, the package lowers the garbage collector's percentage for the whole process.
+// indexes are large, the package lowers the garbage collector's percentage for the whole process. Readers of
+// off-site stores share 64 MiB for the blocks that they read ahead, and each has up to 32 MiB of responses under way.
 //
 // The package neither reads nor writes volumes, decides nothing about nodes, and needs no Linux.
 package snapshot

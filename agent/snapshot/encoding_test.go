@@ -144,10 +144,7 @@ func FuzzManifest(f *testing.F) {
 		}
 		h := header(1, noon)
 		h.Root = []Hash{{}}
-		r := restorer{read: read, sink: &checking{t: t}}
-		if walk(&h, read, r.take) == nil {
-			r.flush()
-		}
+		restore(&h, feed{read: read}, nil, &checking{t: t})
 		parseHeader(data)
 	})
 }

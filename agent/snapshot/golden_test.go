@@ -16,6 +16,17 @@ func TestGolden(t *testing.T) {
 	same := func(b []byte) ([]byte, error) { return b, nil }
 	goldentest.CheckValue(t, "pass", goldentest.Codec[[]byte]{Encode: same, Decode: same, Text: goldentest.Exact},
 		smallPass(t))
+	goldentest.CheckValue(t, "pack-index", goldentest.Codec[[]byte]{Encode: same, Decode: reencodePackIndex,
+		Text: goldentest.Exact}, smallPackIndex())
+}
+
+func reencodePackIndex(raw []byte) ([]byte, error) {
+	packs, err := parsePackIndex(raw)
+	again := []byte(packIndexMagic)
+	for _, p := range packs {
+		again = p.append(again)
+	}
+	return again, err
 }
 
 // TestFormat1 reads repositories that were written in format 1. They never change: users keep theirs for years.

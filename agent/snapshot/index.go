@@ -13,6 +13,8 @@ import (
 // place is where a block is stored.
 type place struct{ pack, offset, length uint32 }
 
+func (p place) end() uint32 { return p.offset + p.length }
+
 // slot is a row of the index. Its shard and key hold 132 bits of the block's hash; reading verifies the whole hash.
 type slot struct {
 	key  [15]byte
@@ -102,6 +104,15 @@ func (x *index) drop(packs []pack, forget bool) {
 	for i := range x.shards {
 		x.shards[i] = slices.DeleteFunc(x.shards[i], func(s slot) bool { return gone[s.pack] })
 	}
+}
+
+// forget removes a pack and its blocks.
+func (x *index) forget(name string) {
+	x.mu.Lock()
+	p := pack{number: x.named[name], name: name}
+	x.mu.Unlock()
+
+	x.drop([]pack{p}, true)
 }
 
 // discard removes a damaged block, so that it counts as missing and is stored again.

@@ -86,7 +86,7 @@ func (in *Inspection) checkManifests(ctx context.Context) error {
 				return err
 			}
 		}
-		lacking, err := store.mark(&h, store.reader(ctx))
+		lacking, err := store.mark(&h, store.feed(ctx))
 		if errors.Is(err, ErrDamaged) {
 			lacking = fmt.Errorf("the manifest of %w", err)
 		} else if err != nil {
@@ -100,6 +100,7 @@ func (in *Inspection) checkManifests(ctx context.Context) error {
 		}
 		harmed = append(harmed, h.ID)
 	}
+	in.repository.cachedStore(in.Headers[0].Epoch) // so that Restore and List do not use the pack index
 	if len(harmed) > 1 {
 		in.Damage = append(in.Damage, "these snapshots cannot be restored either: "+strings.Join(harmed[1:], ", "))
 	}

@@ -149,13 +149,15 @@ func (c *chunker) flush() error {
 	return c.emit(full)
 }
 
-// readFunc returns the blocks that the hashes identify. It takes at most batchSize hashes.
-type readFunc func([]Hash, opener) ([]block, error)
+// maxChainBatch is how many blocks of a manifest are read from an off-site store together. They have about 10 KiB each.
+const maxChainBatch = 32 * batchSize
 
 // chain is an io.Reader of the concatenated data of blocks. It reads their hashes from another reader.
 type chain struct {
 	hashes io.Reader
-	read   readFunc
+	feed   feed
+	// batch is the number of blocks to read next. Off-site it grows, so that a reader that stops early gets little.
+	batch  int64
 	blocks []block
 	err    error
 }
@@ -163,7 +165,7 @@ type chain struct {
 func (c *chain) Read(p []byte) (int, error) {
 	if len(c.blocks) == 0 && c.err == nil {
 		var raw []byte
-		raw, c.err = io.ReadAll(io.LimitReader(c.hashes, batchSize*sha256.Size))
+		raw, c.err = io.ReadAll(io.LimitReader(c.hashes, c.batch*sha256.Size))
 		switch {
 		case c.err != nil:
 		case len(raw) == 0:
@@ -171,7 +173,10 @@ func (c *chain) Read(p []byte) (int, error) {
 		case len(raw)%sha256.Size != 0:
 			c.err = damaged("the list of a manifest's blocks is cut off")
 		default:
-			c.blocks, c.err = c.read(splitHashes(raw), openBlock)
+			c.blocks, c.err = c.feed.read(splitHashes(raw), openBlock)
+		}
+		if c.feed.isOffSite {
+			c.batch = min(4*c.batch, maxChainBatch)
 		}
 	}
 	if c.err != nil {
@@ -199,11 +204,16 @@ func joinHashes(hashes []Hash) (raw []byte) {
 	return raw
 }
 
-// walk reads and checks the manifest of a snapshot, and calls visit for each item.
-func walk(h *Header, read readFunc, visit func(item) error) error {
+// openManifest returns a reader of the bytes of a snapshot's manifest.
+func openManifest(h *Header, from feed) *chain {
 	// The blocks of h.Root contain the hashes of the manifest's blocks.
-	hashes := &chain{read: read, hashes: bytes.NewReader(joinHashes(h.Root))}
-	manifest := &chain{read: read, hashes: hashes}
+	hashes := &chain{feed: from, batch: batchSize, hashes: bytes.NewReader(joinHashes(h.Root))}
+	return &chain{feed: from, batch: batchSize, hashes: hashes}
+}
+
+// walk reads and checks the manifest of a snapshot, and calls visit for each item.
+func walk(h *Header, from feed, visit func(item) error) error {
+	manifest := openManifest(h, from)
 	in, t := newItemReader(manifest), tree{volumes: h.Volumes}
 	for {
 		it, err := in.item()

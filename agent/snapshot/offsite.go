@@ -14,6 +14,9 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/internal/textfile"
 )
@@ -112,27 +115,42 @@ func (o *OffSite) Snapshots(ctx context.Context) (headers []Header, unreadable i
 	if err != nil {
 		return nil, 0, err
 	}
-	var dirs []string
-	for name := range sizes {
-		if parts := strings.Split(name, "/"); len(parts) == 3 {
-			dirs = append(dirs, parts[1])
+	dirs := map[string]map[string]int64{}
+	for name, size := range sizes {
+		parts := strings.Split(name, "/")
+		if len(parts) != 3 {
+			continue
 		}
+		if dirs[parts[1]] == nil {
+			dirs[parts[1]] = map[string]int64{}
+		}
+		dirs[parts[1]][name] = size
 	}
-	slices.Sort(dirs)
-	for _, dir := range slices.Compact(dirs) {
-		found, damaged, err := o.openDir("", dir).list(ctx)
-		if err != nil {
-			return nil, 0, err
-		}
-		unreadable += len(damaged)
-		for _, h := range found {
-			if o.dirOf(h.Set, keyingOf(dir)) == dir {
-				headers = append(headers, h)
-			} else { // a holder has written it in the name of another set
-				unreadable++
+
+	var mu sync.Mutex
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelOffSite / parallel)
+	for dir, sizes := range dirs {
+		group.Go(func() error {
+			found, damaged, err := o.openDir("", dir).readHeaders(ctx, sizes)
+
+			mu.Lock()
+			defer mu.Unlock()
+			unreadable += len(damaged)
+			for _, h := range found {
+				if o.dirOf(h.Set, keyingOf(dir)) == dir {
+					headers = append(headers, h)
+				} else { // a holder has written it in the name of another set
+					unreadable++
+				}
 			}
-		}
+			return err
+		})
 	}
+	if err := group.Wait(); err != nil {
+		return nil, 0, err
+	}
+
 	if len(headers) == 0 && unreadable > 0 {
 		err = fmt.Errorf("the key fits none of the %d snapshots in %s", unreadable, o)
 	}

@@ -71,10 +71,13 @@ func (o *OffSite) Find(ctx context.Context, h *Header) (*Repository, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, there := sizes[own.headerName(h.ID)]; there {
-		return own, nil
+
+	r := own
+	if _, there := sizes[own.headerName(h.ID)]; !there {
+		r = o.Open(h.Set)
 	}
-	return o.Open(h.Set), nil
+	r.headers = map[string]Header{r.headerName(h.ID): *h} // saves a request
+	return r, nil
 }
 
 // grant is what a node needs for one set.

@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -12,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 )
 
 const (
@@ -49,12 +49,21 @@ type blockStore struct {
 	backend backend
 	sealer  sealer
 	prefix  string
+	// indexPrefix is where the pack index is, and reads limits the reads under way. Both are set only off-site.
+	indexPrefix string
+	reads       *semaphore.Weighted
 
 	refreshing gate
-	index      index
+	// usesPackIndex is set only in a store that does nothing but read. It is guarded by refreshing.
+	usesPackIndex bool
+	index         index
+	// indexObjects is the pack index as updatePackIndex knows it, and nil before that has looked.
+	indexObjects map[string]indexObject
 	// full is set when a pack could not be written. The next Prune then frees what it can.
 	full atomic.Bool
 }
+
+func (s *blockStore) isOffSite() bool { return s.indexPrefix != "" }
 
 // refresh makes the index agree with the backend. A pack whose table is damaged counts as empty, until a later refresh
 // can read it.
@@ -63,6 +72,10 @@ func (s *blockStore) refresh(ctx context.Context) error {
 		return err
 	}
 	defer s.refreshing.leave()
+	return s.refreshLocked(ctx)
+}
+
+func (s *blockStore) refreshLocked(ctx context.Context) error {
 	known, _ := s.index.list()
 	sizes, err := s.backend.list(ctx, s.prefix)
 	if err != nil {
@@ -76,8 +89,13 @@ func (s *blockStore) refresh(ctx context.Context) error {
 		}
 		return listed
 	}), true)
+
+	if s.usesPackIndex && len(sizes) > fewPacks {
+		s.loadPackIndex(ctx, sizes)
+	}
+
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	group.SetLimit(s.parallelReads())
 	for name, size := range sizes {
 		group.Go(func() error {
 			p := pack{name: name, size: size}
@@ -113,137 +131,65 @@ func (s *blockStore) table(ctx context.Context, p pack) ([]row, error) {
 	if p.size < 4 || p.size > 2*packSize {
 		return nil, broken
 	}
-	tail, err := s.backend.get(ctx, p.name, p.size-4, 4)
+
+	tailSize := int64(4)
+	if s.isOffSite() { // most tables then need no second request
+		tailSize = min(p.size, max(4<<10, p.size/512))
+	}
+	tail, err := s.backend.get(ctx, p.name, p.size-tailSize, tailSize)
 	if err != nil {
 		return nil, err
 	}
-	length := int64(binary.BigEndian.Uint32(tail))
+
+	length := int64(binary.BigEndian.Uint32(tail[tailSize-4:]))
 	start := p.size - 4 - length
 	if length == 0 || start < 0 {
 		return nil, broken
 	}
-	stored, err := s.backend.get(ctx, p.name, start, length)
-	if err != nil {
-		return nil, err
+
+	stored := tail[max(0, tailSize-4-length) : tailSize-4]
+	if rest := length - int64(len(stored)); rest > 0 {
+		head, err := s.backend.get(ctx, p.name, start, rest)
+		if err != nil {
+			return nil, err
+		}
+		stored = append(head, stored...)
 	}
+
 	raw, err := s.sealer.openDocument(stored, p.name)
-	if err != nil || len(raw)%rowSize != 0 {
+	table, isValid := parseTable(raw, start)
+	if err != nil || !isValid {
 		return nil, broken
 	}
-	var table []row
-	var offset uint32
-	for r := range slices.Chunk(raw, rowSize) {
-		length := binary.BigEndian.Uint32(r[sha256.Size:])
-		if length == 0 || length > 2*BlockSize || int64(offset+length) > start {
-			return nil, broken
-		}
-		table = append(table, row{Hash(r), place{p.number, offset, length}})
-		offset += length
+	for i := range table {
+		table[i].pack = p.number
 	}
 	return table, nil
 }
 
-// readRows reads blocks of one pack, sorted by offset, with one request. A damaged block is left empty and discarded.
-func (s *blockStore) readRows(ctx context.Context, name string, rows []row, open opener) ([]block, error) {
-	start, last := rows[0].offset, rows[len(rows)-1]
-	stored, err := s.backend.get(ctx, name, int64(start), int64(last.offset+last.length-start))
-	if err != nil {
-		return nil, err
+// parseTable reads an uncompressed table, whose blocks must end within size bytes.
+func parseTable(raw []byte, size int64) (table []row, isValid bool) {
+	if len(raw)%rowSize != 0 {
+		return nil, false
 	}
-	blocks := make([]block, len(rows))
-	for i, r := range rows {
-		frame := s.sealer.open(stored[r.offset-start:][:r.length], blocksOf(name))
-		if blocks[i], err = open(r.hash, frame); err != nil {
-			s.index.discard(r.hash, r.place)
+
+	var offset uint32
+	for r := range slices.Chunk(raw, rowSize) {
+		length := binary.BigEndian.Uint32(r[sha256.Size:])
+		if length == 0 || length > 2*BlockSize || int64(offset+length) > size {
+			return nil, false
 		}
+		table = append(table, row{Hash(r), place{offset: offset, length: length}})
+		offset += length
 	}
-	return blocks, nil
+	return table, true
 }
 
-// reader returns read as a readFunc.
-func (s *blockStore) reader(ctx context.Context) readFunc {
-	return func(hashes []Hash, open opener) ([]block, error) { return s.read(ctx, hashes, open) }
-}
-
-// read returns blocks. It tries again if a block is damaged or its pack is gone, because the block may be stored twice,
-// or a sweep may have moved it.
-func (s *blockStore) read(ctx context.Context, hashes []Hash, open opener) ([]block, error) {
-	blocks := make([]block, len(hashes))
-	for attempt := 0; ; attempt++ {
-		var rows []row
-		names := map[uint32]string{}
-		positions := map[Hash][]int{}
-		for i, h := range hashes {
-			if blocks[i].frame != nil {
-				continue
-			}
-			at, name := s.index.find(h)
-			if name == "" || attempt == 4 {
-				return nil, missingBlock(h)
-			}
-			positions[h] = append(positions[h], i)
-			if len(positions[h]) == 1 {
-				rows, names[at.pack] = append(rows, row{h, at.place}), name
-			}
-		}
-		if len(rows) == 0 {
-			return blocks, nil
-		}
-		var group errgroup.Group
-		group.SetLimit(parallel)
-		for _, run := range runs(rows) {
-			group.Go(func() error {
-				got, err := s.readRows(ctx, names[run[0].pack], run, open)
-				for i, b := range got {
-					for _, position := range positions[run[i].hash] {
-						blocks[position] = b
-					}
-				}
-				return err
-			})
-		}
-		err := group.Wait()
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) {
-			err = s.refresh(ctx)
-		}
-		if err != nil {
-			return nil, err
-		}
+func appendTable(raw []byte, table []row) []byte {
+	for _, r := range table {
+		raw = binary.BigEndian.AppendUint32(append(raw, r.hash[:]...), r.length)
 	}
-}
-
-// missingError is about a block that a repository lacks, or has discarded.
-type missingError struct {
-	error
-	hash Hash
-}
-
-func (e missingError) Unwrap() error { return e.error }
-
-func missingBlock(h Hash) error {
-	return missingError{damaged("block %x is missing or does not match its hash", h[:8]), h}
-}
-
-// isNear reports whether a later row is close enough to be read together with r.
-func (r row) isNear(next row) bool {
-	return next.pack == r.pack && next.offset <= r.offset+r.length+BlockSize/2
-}
-
-// runs sorts rows, and groups those that are near each other in one pack.
-func runs(rows []row) (all [][]row) {
-	slices.SortFunc(rows, func(a, b row) int {
-		return cmp.Or(cmp.Compare(a.pack, b.pack), cmp.Compare(a.offset, b.offset))
-	})
-	start := 0
-	for i, r := range rows {
-		next := i + 1
-		isLong := r.offset-rows[start].offset > 1<<20
-		if next == len(rows) || !r.isNear(rows[next]) || isLong {
-			all = append(all, rows[start:next])
-			start = next
-		}
-	}
-	return all
+	return raw
 }
 
 // packer collects blocks, and writes them as packs.
@@ -289,11 +235,7 @@ func (p *packer) flush(ctx context.Context) error {
 	if len(p.table) == 0 {
 		return nil
 	}
-	var raw []byte
-	for _, r := range p.table {
-		raw = binary.BigEndian.AppendUint32(append(raw, r.hash[:]...), r.length)
-	}
-	body := p.store.sealer.sealDocument(p.body, raw, p.name)
+	body := p.store.sealer.sealDocument(p.body, appendTable(nil, p.table), p.name)
 	body = binary.BigEndian.AppendUint32(body, uint32(len(body)-len(p.body)))
 	var err error
 	if p.fits != nil {

@@ -43,6 +43,11 @@ func WithPatienceFor(ctx context.Context, limit time.Duration, report func(error
 	return context.WithValue(ctx, patienceKey{}, &patience{limit: limit, report: report})
 }
 
+// withoutPatience returns a context for requests that the work can do without.
+func withoutPatience(ctx context.Context) context.Context {
+	return context.WithValue(ctx, patienceKey{}, nil)
+}
+
 func (p *patience) note(err error) {
 	p.mu.Lock()
 	due := time.Since(p.last) >= reportEvery

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -21,6 +20,9 @@ const (
 
 // idlePacks is how many packs a Prune verifies at most if nothing has changed.
 const idlePacks = 4
+
+// indexRetryTime is the pause after a failed update of the pack index, which can take a request for each pack.
+const indexRetryTime = time.Hour
 
 // Retention says what Prune leaves.
 type Retention struct {
@@ -39,7 +41,7 @@ type Retention struct {
 
 // pruneState is what one Prune tells the next.
 type pruneState struct {
-	last, swept time.Time
+	last, swept, indexFailed time.Time
 	// size, packs and unread are what the last sweep left.
 	size          int64
 	packs, unread int
@@ -64,7 +66,7 @@ func (s *pruneState) repaired(store *blockStore, kept []Header) bool {
 
 // Prune removes the snapshots that are not retained, and verifies a share of the packs that depends on the time since
 // the last call. It sweeps away unused blocks when the repository has grown by a quarter, and otherwise once in a
-// while. It may be interrupted at any moment.
+// while. Off-site, it also updates the pack index. It may be interrupted at any moment.
 //
 // An error that wraps ErrDamaged names what was found, for as long as that lasts. The next snapshot or copy
 // stores such blocks again.
@@ -109,13 +111,31 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	wasFull := store.full.Swap(false)
 	needsSpace := wasFull || dropped || grown
 	isDue := !keep.Idle && keep.Now.Sub(state.swept) >= period/24
-	if needsSpace || harmed || isDue {
-		return r.sweep(ctx, store, kept, keep)
+	err = state.damage
+	if needsSpace || harmed || isDue || state.repaired(store, kept) { // only a sweep clears the damage
+		err = r.sweep(ctx, store, kept, keep)
 	}
-	if state.repaired(store, kept) { // only a sweep clears the damage
-		return r.sweep(ctx, store, kept, keep)
+
+	if r.isOffSite() && (err == nil || errors.Is(err, ErrDamaged)) {
+		err = cmp.Or(err, r.tendPackIndex(ctx, store, keep, share))
 	}
-	return state.damage
+	return err
+}
+
+// tendPackIndex updates the pack index. With the probability share, it first reads all of it again, to find damage.
+func (r *Repository) tendPackIndex(ctx context.Context, store *blockStore, keep Retention, share float64) error {
+	if failed := r.pruned.indexFailed; !failed.IsZero() && keep.Now.Sub(failed).Abs() < indexRetryTime {
+		return nil
+	}
+	if !keep.Idle && rand.Float64() < share {
+		store.indexObjects = nil
+	}
+
+	if err := store.updatePackIndex(ctx); err != nil {
+		r.pruned.indexFailed = keep.Now
+		return fmt.Errorf("update the pack index: %w", err)
+	}
+	return nil
 }
 
 // removeExpired removes the headers and the WAL that are not retained, and returns the headers that stay.
@@ -199,8 +219,10 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 	waste := 0.25
 	if r.isOffSite() {
 		waste = 0.5 // so rewriting sends no more than has changed
-		if err := r.removeEpochs(ctx, kept, keep.Epoch); err != nil {
-			return err
+		for _, dir := range []string{"index/", "packs/"} {
+			if err := r.removeEpochs(ctx, dir, kept, keep.Epoch); err != nil {
+				return err
+			}
 		}
 		kept = slices.DeleteFunc(kept, func(h Header) bool { return h.Epoch != keep.Epoch })
 	}
@@ -211,7 +233,7 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 	store.index.unmark()
 	var found error
 	for _, h := range kept {
-		lacking, err := store.mark(&h, store.reader(ctx))
+		lacking, err := store.mark(&h, store.feed(ctx))
 		if errors.Is(err, ErrDamaged) {
 			// What the rest of this manifest names would be removed, so the damage has to be seen twice.
 			state.broken[h.ID] = true
@@ -242,9 +264,9 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 	return found
 }
 
-// removeEpochs removes the packs of earlier epochs that have no snapshot left.
-func (r *Repository) removeEpochs(ctx context.Context, kept []Header, own uint64) error {
-	sizes, err := r.backend.list(ctx, "packs/"+r.setDir)
+// removeEpochs removes the objects that earlier epochs have below dir, if they have no snapshot left.
+func (r *Repository) removeEpochs(ctx context.Context, dir string, kept []Header, own uint64) error {
+	sizes, err := r.backend.list(ctx, dir+r.setDir)
 	if err != nil {
 		return err
 	}
@@ -261,14 +283,16 @@ func (r *Repository) removeEpochs(ctx context.Context, kept []Header, own uint64
 
 // mark marks the blocks of a snapshot as in use. lacking names the first file with a missing block, and err means that
 // the manifest cannot be read.
-func (s *blockStore) mark(h *Header, read readFunc) (lacking, err error) {
-	var file string
-	err = walk(h, func(hashes []Hash, open opener) ([]block, error) {
+func (s *blockStore) mark(h *Header, from feed) (lacking, err error) {
+	marking := from.through(func(hashes []Hash, open opener) ([]block, error) {
 		for _, hash := range hashes {
 			s.index.mark(hash)
 		}
-		return read(hashes, open)
-	}, func(it item) error {
+		return from.read(hashes, open)
+	})
+
+	var file string
+	err = walk(h, marking, func(it item) error {
 		if it.entry != nil {
 			file = it.entry.Path
 		} else if !s.index.mark(it.hash) && lacking == nil {
@@ -333,7 +357,7 @@ func (s *blockStore) rewrite(ctx context.Context, packs []pack) error {
 			at, _ := s.index.find(r.hash)
 			return !at.live || out.pending[r.hash]
 		})
-		for _, run := range runs(rows) {
+		for _, run := range s.runs(rows) {
 			blocks, err := s.readRows(ctx, p.name, run, checkBlock)
 			for i, b := range blocks {
 				if err == nil && b.frame != nil {
@@ -373,12 +397,12 @@ func (s *blockStore) scrub(ctx context.Context, share float64, idle bool) error 
 	}
 	for _, p := range packs {
 		rows, err := s.table(ctx, p)
-		for _, run := range runs(rows) {
+		for _, run := range s.runs(rows) {
 			if err == nil {
 				_, err = s.readRows(ctx, p.name, run, checkBlock)
 			}
 		}
-		if errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
+		if isUnusable(err) {
 			s.index.drop([]pack{p}, true)
 			err = s.refresh(ctx)
 		}

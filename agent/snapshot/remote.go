@@ -200,7 +200,7 @@ func (r *Repository) servePush(ctx context.Context, w *wire, flush func() error,
 		}
 		return w.receiveBlocks(hashes, open)
 	}
-	_, err = r.receive(ctx, &h, fetch, func(newest *Header) error {
+	_, err = r.receive(ctx, &h, feed{read: fetch}, func(newest *Header) error {
 		if NewestFirst(*newest, h) < 0 {
 			return fmt.Errorf("snapshot %s: %w (%s)", h.ID, ErrSuperseded, newest.ID)
 		}
@@ -269,7 +269,7 @@ func (m *Remote) Push(ctx context.Context, src Source, id string) (sent int64, e
 }
 
 func (m *Remote) push(ctx context.Context, src Source, id string, open opener) (sent int64, err error) {
-	h, read, done, err := src.open(ctx, id)
+	h, from, done, err := src.open(ctx, id)
 	if err != nil {
 		return 0, err
 	}
@@ -280,7 +280,7 @@ func (m *Remote) push(ctx context.Context, src Source, id string, open opener) (
 	}
 	err = m.call(ctx, "push", msgHeader, raw, func(w *wire) (err error) {
 		for err == nil {
-			err = w.answer(read, open)
+			err = w.answer(from.read, open)
 		}
 		sent = w.sent
 		return err
@@ -308,13 +308,13 @@ func (m *Remote) Snapshots(ctx context.Context) (headers []Header, err error) {
 	return headers, err
 }
 
-func (m *Remote) open(ctx context.Context, id string) (*Header, readFunc, func(), error) {
+func (m *Remote) open(ctx context.Context, id string) (*Header, feed, func(), error) {
 	headers, err := m.Snapshots(ctx)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, feed{}, nil, err
 	}
 	h, err := findHeader(headers, id)
-	return h, func(hashes []Hash, open opener) (blocks []block, err error) {
+	read := func(hashes []Hash, open opener) (blocks []block, err error) {
 		if len(hashes) == 0 {
 			return nil, nil
 		}
@@ -325,5 +325,6 @@ func (m *Remote) open(ctx context.Context, id string) (*Header, readFunc, func()
 			return err
 		})
 		return blocks, err
-	}, func() {}, err
+	}
+	return h, feed{read: read}, func() {}, err
 }

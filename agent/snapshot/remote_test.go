@@ -66,17 +66,17 @@ type lying struct {
 	frame  []byte
 }
 
-func (l *lying) open(ctx context.Context, id string) (*Header, readFunc, func(), error) {
-	_, read, done, err := l.Repository.open(ctx, id)
-	return &l.header, func(hashes []Hash, open opener) ([]block, error) {
-		blocks, err := read(hashes, open)
+func (l *lying) open(ctx context.Context, id string) (*Header, feed, func(), error) {
+	_, from, done, err := l.Repository.open(ctx, id)
+	return &l.header, from.through(func(hashes []Hash, open opener) ([]block, error) {
+		blocks, err := from.read(hashes, open)
 		for i := range blocks {
 			if l.frame != nil {
 				blocks[i].frame = l.frame
 			}
 		}
 		return blocks, err
-	}, done, err
+	}), done, err
 }
 
 func TestPushRefused(t *testing.T) {

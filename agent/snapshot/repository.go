@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -121,6 +122,7 @@ type Repository struct {
 
 	mu      sync.Mutex
 	blocks  *blockStore       // the one that was used last
+	reading *blockStore       // see storeForReading
 	headers map[string]Header // by the names of their objects
 	pinned  map[*Header]bool  // being read
 	asked   map[string]asked  // being read by other nodes, by ID
@@ -158,10 +160,39 @@ func (r *Repository) store(ctx context.Context, epoch uint64) (*blockStore, erro
 func (r *Repository) cachedStore(epoch uint64) *blockStore {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if prefix := r.packPrefix(epoch); r.blocks == nil || r.blocks.prefix != prefix {
-		r.blocks = &blockStore{backend: r.backend, sealer: r.sealer, prefix: prefix, refreshing: make(gate, 1)}
+	if r.blocks == nil || r.blocks.prefix != r.packPrefix(epoch) {
+		r.blocks = r.newStore(epoch)
 	}
 	return r.blocks
+}
+
+// storeForReading is cachedStore for a reader. Off-site, unless that store is already in use, it returns a separate one
+// that relies on the pack index. No writer ever sees that one.
+func (r *Repository) storeForReading(epoch uint64) *blockStore {
+	if !r.isOffSite() {
+		return r.cachedStore(epoch)
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range []*blockStore{r.blocks, r.reading} {
+		if s != nil && s.prefix == r.packPrefix(epoch) {
+			return s
+		}
+	}
+
+	r.reading = r.newStore(epoch)
+	r.reading.usesPackIndex = true
+	return r.reading
+}
+
+func (r *Repository) newStore(epoch uint64) *blockStore {
+	s := &blockStore{backend: r.backend, sealer: r.sealer, prefix: r.packPrefix(epoch), refreshing: make(gate, 1)}
+	if r.isOffSite() {
+		s.indexPrefix = "index/" + r.setDir + strconv.FormatUint(epoch, 10) + "/"
+		s.reads = semaphore.NewWeighted(parallelOffSite)
+	}
+	return s
 }
 
 func (r *Repository) packPrefix(epoch uint64) string {
@@ -185,6 +216,13 @@ func (r *Repository) list(ctx context.Context) (headers []Header, unreadable []s
 	if err != nil {
 		return nil, nil, err
 	}
+	return r.readHeaders(ctx, sizes)
+}
+
+// readHeaders is list for the objects that a listing has returned.
+func (r *Repository) readHeaders(
+	ctx context.Context, sizes map[string]int64,
+) (headers []Header, unreadable []string, err error) {
 	r.mu.Lock()
 	known := r.headers // never changed, only replaced
 	r.mu.Unlock()
@@ -255,15 +293,17 @@ func findHeader(headers []Header, id string) (*Header, error) {
 	if i := slices.IndexFunc(headers, func(h Header) bool { return h.ID == id }); i >= 0 {
 		return &headers[i], nil
 	}
-	return nil, fmt.Errorf("snapshot %.20q: %w", id, ErrNotFound)
+	return nil, noSnapshot(id)
 }
+
+func noSnapshot(id string) error { return fmt.Errorf("snapshot %.20q: %w", id, ErrNotFound) }
 
 // Source is where snapshots are read: a *Repository or a *Remote.
 type Source interface {
 	// Snapshots returns the headers, the newest first.
 	Snapshots(ctx context.Context) ([]Header, error)
 	// open returns a snapshot for reading, until done is called.
-	open(ctx context.Context, id string) (h *Header, read readFunc, done func(), err error)
+	open(ctx context.Context, id string) (h *Header, from feed, done func(), err error)
 	listWAL(ctx context.Context) ([]walObject, error)
 	walPieces(ctx context.Context) ([]walPiece, error)
 	readWAL(ctx context.Context, o walObject) ([]chunk, error)
@@ -302,28 +342,52 @@ func (r *Repository) beingRead(now time.Time) (headers []Header) {
 	return headers
 }
 
+// header returns the header of one snapshot, like Snapshots, but reads no others.
+func (r *Repository) header(ctx context.Context, id string) (*Header, error) {
+	sizes, err := r.backend.list(ctx, r.headerName(""))
+	if err != nil {
+		return nil, err
+	}
+
+	name := r.headerName(id)
+	r.mu.Lock()
+	h := r.headers[name]
+	r.mu.Unlock()
+
+	size, isListed := sizes[name]
+	if isListed && h.ID == "" {
+		h, err = r.readHeader(ctx, name, size)
+	}
+	if !isListed || isUnusable(err) {
+		return nil, noSnapshot(id)
+	}
+	return &h, err
+}
+
 // open pins the snapshot: Prune leaves its blocks, however long the reader takes.
-func (r *Repository) open(ctx context.Context, id string) (*Header, readFunc, func(), error) {
-	headers, err := r.Snapshots(ctx)
+func (r *Repository) open(ctx context.Context, id string) (*Header, feed, func(), error) {
+	h, err := r.header(ctx, id)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, feed{}, nil, err
 	}
-	h, err := findHeader(headers, id)
-	if err != nil {
-		return nil, nil, nil, err
-	}
+
+	ctx, cancel := context.WithCancel(ctx)
 	r.mu.Lock()
 	r.pinned[h] = true
 	r.mu.Unlock()
 	done := func() {
+		cancel()
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		delete(r.pinned, h)
 	}
-	s, err := r.store(ctx, h.Epoch)
-	if err != nil {
+
+	s := r.storeForReading(h.Epoch)
+	if err := s.refresh(ctx); err != nil {
 		done()
-		return nil, nil, nil, err
+		return nil, feed{}, nil, err
 	}
-	return h, s.reader(ctx), done, nil
+
+	read := func(hashes []Hash, open opener) ([]block, error) { return s.readThoroughly(ctx, hashes, open) }
+	return h, feed{read: read, isOffSite: r.isOffSite(), cancel: cancel}, done, nil
 }

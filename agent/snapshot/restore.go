@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 )
 
 // Restore sends a snapshot to sink as one pass. names maps the volumes that are wanted to the names that they get; nil
 // means all, as they are. Every block is verified. The error names the file of a damaged one, and End is not called.
 func Restore(ctx context.Context, src Source, id string, names map[string]string, sink Sink) error {
-	h, read, done, err := src.open(ctx, id)
+	h, from, done, err := src.open(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -20,10 +19,7 @@ func Restore(ctx context.Context, src Source, id string, names map[string]string
 			return fmt.Errorf("volume %s in snapshot %s: %w", name, id, ErrNotFound)
 		}
 	}
-	r := restorer{read: read, sink: sink, names: names}
-	if err = walk(h, read, r.take); err == nil {
-		err = r.flush()
-	}
+	err = restore(h, from, names, sink)
 	if errors.Is(err, ErrDamaged) { // the holder prunes off-site without knowing about readers
 		headers, failed := src.Snapshots(ctx)
 		if _, gone := findHeader(headers, id); failed == nil && gone != nil {
@@ -36,73 +32,85 @@ func Restore(ctx context.Context, src Source, id string, names map[string]string
 	return sink.End()
 }
 
-// restorer queues items, so that their blocks can be read together.
+// restore is Restore without the end of the pass.
+func restore(h *Header, from feed, names map[string]string, sink Sink) error {
+	r := &restorer{sink: sink, names: names}
+	r.queue = readAhead{feed: from, open: openBlock, visit: r.send}
+	defer r.queue.close()
+
+	if err := walk(h, from, r.take); err != nil {
+		return err
+	}
+	return r.queue.flush()
+}
+
+// restorer queues the items that a sink wants, and sends them when their blocks have arrived.
 type restorer struct {
-	read  readFunc
 	sink  Sink
 	names map[string]string
+	queue readAhead
 
-	// skip is set in a volume that is not wanted, and bare in a file whose blocks the sink does not need.
-	skip, bare bool
-	queue      []item
-	hashes     []Hash
-	at         cursor
+	// file is the last entry that was taken, or nil if its blocks are not wanted.
+	file *Entry
+	// bare counts the entries since the last one whose blocks the sink needs.
+	bare int
+	// at follows what is sent.
+	at cursor
 }
 
 func (r *restorer) take(it item) error {
-	if e := it.entry; e != nil && r.names != nil {
-		old := e.Volume()
-		name, wanted := r.names[old]
-		r.skip = !wanted
-		e.Path = name + e.Path[len(old):]
-		if e.Type == HardLink {
-			e.Link = name + e.Link[len(old):]
+	e := it.entry
+	if e == nil {
+		if r.file == nil {
+			return nil
 		}
+		return r.queue.add(it, r.file.BlockLen(it.index))
 	}
-	if it.entry != nil && !r.skip {
-		r.bare = !Needs(r.sink, it.entry.Path)
-	}
-	isUnneededBlock := r.bare && it.entry == nil
-	if r.skip || isUnneededBlock {
+
+	r.file = nil
+	if !r.rename(e) {
 		return nil
 	}
-	r.queue = append(r.queue, it)
-	if it.entry == nil {
-		r.hashes = append(r.hashes, it.hash)
+
+	r.bare++
+	if Needs(r.sink, e.Path) {
+		r.file = e
+		r.bare = 0
 	}
-	if len(r.queue) < batchSize {
-		return nil
+	if err := r.queue.add(it, 0); err != nil || r.bare < batchSize {
+		return err
 	}
-	return r.flush()
+
+	// The sink may have all that it needs. It can end the pass only when it sees these entries.
+	r.bare = 0
+	return r.queue.flush()
 }
 
-func (r *restorer) flush() error {
-	blocks, err := r.read(r.hashes, openBlock)
-	if missing, ok := errors.AsType[missingError](err); ok {
-		path := r.at.entry.Path
-		for _, it := range r.queue[:max(0, slices.IndexFunc(r.queue, func(it item) bool {
-			return it.hash == missing.hash
-		}))] {
-			if it.entry != nil {
-				path = it.entry.Path
-			}
-		}
-		return fmt.Errorf("%q: %w", path, err)
+// rename gives an entry its volume's new name, and reports whether the volume is wanted.
+func (r *restorer) rename(e *Entry) bool {
+	if r.names == nil {
+		return true
 	}
-	for _, it := range r.queue {
-		switch {
-		case err != nil:
-		case it.entry != nil:
-			if err = r.at.enter(it.entry); err == nil {
-				err = r.sink.Entry(it.entry)
-			}
-		default:
-			if err = r.at.block(it.index, len(blocks[0].data)); err == nil {
-				err = r.sink.Block(it.index, blocks[0].data)
-			}
-			blocks = blocks[1:]
-		}
+
+	old := e.Volume()
+	name, isWanted := r.names[old]
+	e.Path = name + e.Path[len(old):]
+	if e.Type == HardLink {
+		e.Link = name + e.Link[len(old):]
 	}
-	r.queue, r.hashes = r.queue[:0], r.hashes[:0]
-	return err
+	return isWanted
+}
+
+func (r *restorer) send(it item, b block) error {
+	if it.entry != nil {
+		if err := r.at.enter(it.entry); err != nil {
+			return err
+		}
+		return r.sink.Entry(it.entry)
+	}
+
+	if err := r.at.block(it.index, len(b.data)); err != nil {
+		return err
+	}
+	return r.sink.Block(it.index, b.data)
 }

@@ -41,7 +41,7 @@ type bucket struct {
 // s3Client follows no redirect: the signature would not fit, and the data would go where the user did not say. Its
 // TLSNextProto rules out HTTP/2, which would use a connection again after it has stalled.
 var s3Client = &http.Client{
-	Transport: &http.Transport{Proxy: proxyFor, MaxIdleConnsPerHost: parallel,
+	Transport: &http.Transport{Proxy: proxyFor, MaxIdleConnsPerHost: parallelOffSite,
 		IdleConnTimeout: 15 * time.Second, DisableCompression: true,
 		TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{}},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -188,10 +188,14 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http
 	}
 	defer resp.Body.Close()
 	b.answered.Store(true)
-	answer, err := io.ReadAll(io.LimitReader(watched{resp.Body, dog.progress}, maxS3Answer))
-	if err != nil {
+
+	// With room for the whole answer, the buffer is never copied.
+	buffer := bytes.NewBuffer(make([]byte, 0, min(max(resp.ContentLength, 0), maxS3Answer)+bytes.MinRead))
+	if _, err := buffer.ReadFrom(io.LimitReader(watched{resp.Body, dog.progress}, maxS3Answer)); err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
+	answer := buffer.Bytes()
+
 	if resp.StatusCode/100 != 2 {
 		refusal := &s3Error{status: resp.StatusCode, region: resp.Header.Get("X-Amz-Bucket-Region")}
 		xml.Unmarshal(answer, refusal) // without it the status has to do

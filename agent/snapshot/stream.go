@@ -100,6 +100,15 @@ func (e *Entry) Blocks() int64 { return (e.Size + BlockSize - 1) / BlockSize }
 // BlockLen returns the length of one of the entry's blocks.
 func (e *Entry) BlockLen(index int64) int { return int(min(BlockSize, e.Size-index*BlockSize)) }
 
+// textSize returns the length of the entry's path, link and extended attributes.
+func (e *Entry) textSize() int {
+	size := len(e.Path) + len(e.Link)
+	for _, x := range e.Xattrs {
+		size += len(x.Name) + len(x.Value)
+	}
+	return size
+}
+
 // Volume returns the first element of the entry's path.
 func (e *Entry) Volume() string { return volumeOf(e.Path) }
 

@@ -15,7 +15,7 @@ type Writer struct {
 	repo   *Repository
 	parent *Header
 	// These use the context of NewWriter, which a Sink's methods cannot take.
-	read   readFunc
+	feed   feed
 	add    func(data []byte) (Hash, error)
 	finish func(*Header) error
 	has    func(Hash) bool
@@ -62,7 +62,7 @@ func (r *Repository) NewWriter(ctx context.Context, parent string) (_ *Writer, e
 	}
 	p := &packer{store: store, fits: r.fits}
 	w.has = p.has
-	w.read = store.reader(ctx)
+	w.feed = store.feed(ctx)
 	w.add = func(data []byte) (Hash, error) { return p.addData(ctx, data) }
 	w.finish = func(h *Header) error {
 		for _, older := range headers {
@@ -200,7 +200,7 @@ func (w *Writer) writeManifest(h *Header) error {
 		emit, steps = m.take, slices.Insert(steps, 0, m.finish)
 	}
 	if w.parent != nil {
-		if err := walk(w.parent, w.read, emit); err != nil {
+		if err := walk(w.parent, w.feed, emit); err != nil {
 			return err
 		}
 	}

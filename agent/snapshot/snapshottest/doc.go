@@ -1,2 +1,3 @@
-// Package snapshottest runs a real S3 server on loopback for tests of off-site stores.
+// Package snapshottest has S3 servers on loopback for tests of off-site stores: a real one, and one in memory that
+// counts and delays its requests.
 package snapshottest
