@@ -12,7 +12,7 @@
 // takes some paths from that, and Prune removes what is no longer kept. OffSite is an encrypted directory or bucket
 // with the repositories of any number of sets, and DataDir reads those of a node from another process.
 //
-//	streams, tar     stream.go, tar_reader.go, tar_writer.go
+//	streams, tar     stream.go, merge.go, tar_reader.go, tar_writer.go
 //	repositories     repository.go, writer.go, restore.go, part.go; manifest.go, block.go, pack.go, index.go
 //	reading blocks   pack_read.go, read_ahead.go; pack_index.go, pack_index_writer.go: off-site, a cache of the tables
 //	retention        keep.go, keep_spans.go, prune.go; space.go: free disk space

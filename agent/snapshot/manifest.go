@@ -17,6 +17,8 @@ type item struct {
 	entry        *Entry
 	index, holes int64
 	hash         Hash
+	// data takes the place of hash in a block that comes from a pass.
+	data []byte
 }
 
 type itemWriter struct {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 )
 
 // Writer makes a snapshot from a parent and any number of passes. It is a Sink. Blocks go into packs at once; the rest
@@ -188,103 +187,25 @@ func (w *Writer) writeManifest(h *Header) error {
 		}
 		return out.write(it)
 	}
-	// Each merger feeds that of the next pass, and is finished before it.
-	steps := []func() error{t.end, out.end, manifest.flush, list.flush}
-	for i, end := range slices.Backward(w.ends) {
-		var start int64
-		if i > 0 {
-			start = w.ends[i-1]
-		}
-		m := &merger{changes: newItemReader(io.NewSectionReader(w.scratch, start, end-start)), emit: emit}
-		m.advance()
-		emit, steps = m.take, slices.Insert(steps, 0, m.finish)
+
+	var passes []func() (item, error)
+	var start int64
+	for _, end := range w.ends {
+		passes = append(passes, newItemReader(io.NewSectionReader(w.scratch, start, end-start)).item)
+		start = end
 	}
+
+	take, finish := mergeAll(passes, emit)
 	if w.parent != nil {
-		if err := walk(w.parent, w.feed, emit); err != nil {
+		if err := walk(w.parent, w.feed, take); err != nil {
 			return err
 		}
 	}
-	for _, step := range steps {
+	for _, step := range []func() error{finish, t.end, out.end, manifest.flush, list.flush} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
 	h.Files, h.Size = t.files, t.size
 	return nil
-}
-
-// merger takes the items of a manifest, applies one pass to them, and emits the result.
-type merger struct {
-	changes *recordReader
-	emit    func(item) error
-
-	next item // the first change that has not been applied, unless done
-	done bool
-	err  error
-	// old and now are the current file before and after the pass. old is nil if its blocks are dropped.
-	old, now *Entry
-	// gone is the last path whose children are dropped.
-	gone string
-}
-
-func (m *merger) advance() {
-	if m.err == nil {
-		m.next, m.err = m.changes.item()
-		if m.err == io.EOF {
-			m.done, m.err = true, nil
-		}
-	}
-}
-
-// applyWhile emits changes as long as they satisfy the condition.
-func (m *merger) applyWhile(condition func(item) bool) {
-	for m.err == nil && !m.done && condition(m.next) {
-		if m.next.holes == 0 && (m.next.entry == nil || m.next.entry.Type != Removed) {
-			m.err = m.emit(m.next)
-		}
-		m.advance()
-	}
-}
-
-func (m *merger) take(it item) error {
-	if it.entry == nil {
-		return m.takeBlock(it)
-	}
-	e := it.entry
-	m.applyWhile(func(c item) bool { return c.entry == nil || ComparePaths(c.entry.Path, e.Path) < 0 })
-	m.old, m.now = nil, e
-	if m.err != nil || Below(e.Path, m.gone) {
-		return m.err
-	}
-	if m.done || m.next.entry.Path != e.Path {
-		m.old = e
-		return m.emit(it)
-	}
-	m.now = m.next.entry
-	m.applyWhile(func(c item) bool { return c.entry == m.now })
-	if m.now.Type == e.Type {
-		m.old = e
-	} else {
-		m.gone = e.Path
-	}
-	return m.err
-}
-
-func (m *merger) takeBlock(it item) error {
-	if m.old == nil || it.index >= m.now.Blocks() {
-		return nil
-	}
-	m.applyWhile(func(c item) bool { return c.entry == nil && c.index+max(c.holes, 1) <= it.index })
-	switch {
-	case m.err != nil, !m.done && m.next.entry == nil && m.next.index <= it.index:
-		return m.err
-	case m.old.BlockLen(it.index) != m.now.BlockLen(it.index):
-		return damaged("block %d of %.200q has a new length, but was not sent", it.index, m.now.Path)
-	}
-	return m.emit(it)
-}
-
-func (m *merger) finish() error {
-	m.applyWhile(func(item) bool { return true })
-	return m.err
 }

@@ -114,10 +114,10 @@ func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string
 	defer done(removeDir)
 	pass := func(tar snapshot.Sink) error { return d.Scan(ctx, names, tar) }
 	if len(writers) > 0 {
-		repo := snapshot.OpenDir(dir, "export")
-		if h, err := d.snapshot(ctx, repo, name, budget); err == nil {
-			w.Header().Set(api.SizeHeader, strconv.FormatInt(h.Size, 10))
-			pass = func(tar snapshot.Sink) error { return snapshot.Restore(ctx, repo, h.ID, nil, tar) }
+		if passes, c, err := d.captureForExport(ctx, name, budget); err == nil {
+			defer passes.close()
+			w.Header().Set(api.SizeHeader, strconv.FormatInt(c.Size, 10))
+			pass = func(tar snapshot.Sink) error { return passes.merge(name, tar) }
 		} else {
 			w.Header().Set(api.WarningHeader, strconv.QuoteToASCII(err.Error()))
 			pass = func(tar snapshot.Sink) error { return d.scanOnce(ctx, names, copier.Request{}, tar) }
@@ -136,21 +136,11 @@ func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string
 	return nil
 }
 
-// snapshot captures a volume into a repository.
-func (d *Disk) snapshot(
-	ctx context.Context, repo *snapshot.Repository, name string, budget time.Duration,
-) (h snapshot.Header, err error) {
+// captureForExport captures a volume that is in use. No file is final before the last pass, so the archive cannot begin
+// earlier.
+func (d *Disk) captureForExport(ctx context.Context, name string, budget time.Duration) (*spool, Captured, error) {
 	if budget == 0 {
-		return h, errors.New("its writers were not to be paused")
+		return nil, Captured{}, errors.New("its writers were not to be paused")
 	}
-	w, err := repo.NewWriter(ctx, "")
-	if err != nil {
-		return h, err
-	}
-	defer w.Close()
-	c, err := d.Capture(ctx, CaptureOptions{Volumes: []string{name}, Budget: budget}, w)
-	if err != nil {
-		return h, err
-	}
-	return w.Commit(snapshot.Header{Epoch: 1, Time: c.Time, Volumes: []snapshot.Volume{{Name: name}}})
+	return d.captureToSpool(ctx, CaptureOptions{Volumes: []string{name}, Budget: budget})
 }

@@ -117,6 +117,40 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 		return c, err
 	}
 	defer s.close()
+
+	if c, err = d.scanPasses(ctx, s, o); err != nil {
+		return c, err
+	}
+	if err := s.flush(); err != nil || o.Dir == "" {
+		return c, err
+	}
+	return c, o.storeBase(p.base)
+}
+
+// captureToSpool is Capture without a sink or a base. The caller closes the spool, which has all passes.
+func (d *Disk) captureToSpool(ctx context.Context, o CaptureOptions) (_ *spool, c Captured, err error) {
+	if _, err := d.toPause(ctx, o.Volumes); err != nil {
+		return nil, c, err
+	}
+	p, _, err := d.read(ctx, o.Volumes)
+	if err != nil {
+		return nil, c, err
+	}
+	defer p.close()
+
+	s, err := newSpool(p, nil)
+	if err != nil {
+		return nil, c, err
+	}
+	if c, err = d.scanPasses(ctx, s, o); err != nil {
+		s.close()
+		return nil, c, err
+	}
+	return s, c, nil
+}
+
+// scanPasses makes the passes of a capture.
+func (d *Disk) scanPasses(ctx context.Context, s *spool, o CaptureOptions) (c Captured, err error) {
 	inDoubt := false // whether the pause fits
 	began, isAsParent := time.Now().UTC(), o.Parent != ""
 	beside := func() (copier.Result, error) {
@@ -138,22 +172,15 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 		}
 		// PostgreSQL needs the last pass, because its WAL continues from the position that BeforePause has just read.
 		if isAsParent && try == 1 && len(last.Postgres.Dirs) == 0 {
-			c = Captured{Time: began, Size: last.Size, Files: last.Files}
-			break
+			return Captured{Time: began, Size: last.Size, Files: last.Files}, nil
 		}
 		inVain := c.Pause
 		c, err = d.lastPass(ctx, s, o, last)
 		c.Pause += inVain
-		if err == nil {
-			break
-		} else if !errors.Is(err, ErrWritten) || try == maxPauses {
+		if !errors.Is(err, ErrWritten) || try == maxPauses {
 			return c, err
 		}
 	}
-	if err := s.flush(); err != nil || o.Dir == "" {
-		return c, err
-	}
-	return c, o.storeBase(p.base)
 }
 
 // storeBase stores the base for KeepBase. If it equals the parent's, that file only gets a second name.

@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"os"
+	"syscall"
 
 	"github.com/klauspost/compress/s2"
 
@@ -17,15 +19,15 @@ import (
 const maxSpool = 2 << 30
 
 // spool buffers a capture's passes in a file, so that a pause never waits for the sink. The copier's base already
-// includes these passes, and the sink receives them in flush.
+// includes these passes, and the sink receives them in flush. A spool without a sink keeps all passes, for merge.
 type spool struct {
 	copier *process
 	sink   snapshot.Sink
 	file   *os.File
 	// size is where the last whole pass ends, and limit the size up to which scanBeside adds passes.
 	size, limit int64
-	// second is where the first pass ends.
-	second int64
+	// ends has the end of each pass.
+	ends []int64
 }
 
 func newSpool(p *process, sink snapshot.Sink) (*spool, error) {
@@ -39,16 +41,45 @@ func (s *spool) close() { _ = s.file.Close() }
 func (s *spool) scan(ctx context.Context, r copier.Request) (copier.Result, error) {
 	r.Spool = true
 	result, err := s.copier.scanTo(ctx, r, s.file, nil)
-	if err != nil {
-		return result, cmp.Or(s.truncate(s.size), err)
+	return result, s.endPass(err)
+}
+
+// scanWhileRoom is scan for a pass of any size. It fails before the disk is full.
+func (s *spool) scanWhileRoom(ctx context.Context, r copier.Request) (copier.Result, error) {
+	r.Spool = true
+	result, err := s.copier.scan(ctx, r, func(pass io.Reader) error {
+		for {
+			if _, err := io.CopyN(s.file, pass, spaceStride); err == io.EOF {
+				return nil
+			} else if err != nil {
+				return err
+			}
+
+			if room(s.copier.dir) <= 0 {
+				return fmt.Errorf("%w: the node's disk has no room for the compressed files", syscall.ENOSPC)
+			}
+		}
+	})
+	return result, s.endPass(err)
+}
+
+// endPass keeps what was just written as a pass, or removes it if its scan has failed.
+func (s *spool) endPass(scanErr error) (err error) {
+	if scanErr != nil {
+		return cmp.Or(s.truncate(s.size), scanErr)
 	}
+
 	s.size, err = s.file.Seek(0, io.SeekCurrent) // the copier has moved it
-	s.second = cmp.Or(s.second, s.size)
-	return result, err
+	s.ends = append(s.ends, s.size)
+	return err
 }
 
 // scanBeside makes a pass while the writers run. A pass that does not fit into the spool goes to the sink directly.
 func (s *spool) scanBeside(ctx context.Context, r copier.Request) (copier.Result, error) {
+	if s.sink == nil {
+		return s.scanWhileRoom(ctx, r)
+	}
+
 	if room := s.limit - s.size; room > 0 {
 		limited := r
 		limited.Limit = room
@@ -64,23 +95,42 @@ func (s *spool) scanBeside(ctx context.Context, r copier.Request) (copier.Result
 
 // flush gives all passes to the sink, without the blocks that a later one replaces.
 func (s *spool) flush() error {
+	if len(s.ends) == 0 {
+		return nil
+	}
+
 	later := &lastBlocks{passes: map[blockID]int{}, position: position{pass: 1}}
-	if err := s.decode(s.second, later); err != nil {
+	if err := s.decode(s.ends[0], later); err != nil {
 		return err
 	}
 	if err := s.decode(0, &withoutReplaced{Sink: s.sink, later: later}); err != nil {
 		return err
 	}
-	s.second = 0
+	s.ends = nil
 	return s.truncate(0)
+}
+
+// merge gives sink one pass with the result of all passes over a volume.
+func (s *spool) merge(volume string, sink snapshot.Sink) error {
+	var passes []io.Reader
+	var start int64
+	for _, end := range s.ends {
+		passes = append(passes, s.section(start, end))
+		start = end
+	}
+	return snapshot.Merge(passes, []snapshot.Volume{{Name: volume}}, sink)
+}
+
+// section returns the uncompressed passes between two offsets.
+func (s *spool) section(start, end int64) io.Reader {
+	// The buffer grows as needed. By default it starts at 1 MiB, even for a volume that has not changed.
+	const firstBuffer = 1 << 10
+	return s2.NewReader(io.NewSectionReader(s.file, start, end-start), s2.ReaderAllocBlock(firstBuffer))
 }
 
 // decode gives sink the passes from an offset on.
 func (s *spool) decode(from int64, sink snapshot.Sink) error {
-	// The buffer grows as needed. By default it starts at 1 MiB, even for a volume that has not changed.
-	const firstBuffer = 1 << 10
-	compressed := io.NewSectionReader(s.file, from, s.size-from)
-	passes := bufio.NewReader(s2.NewReader(compressed, s2.ReaderAllocBlock(firstBuffer)))
+	passes := bufio.NewReader(s.section(from, s.size))
 	for {
 		if _, err := passes.Peek(1); err == io.EOF {
 			return nil
