@@ -95,11 +95,7 @@ func (j *managerJobs) fetchReport(ctx context.Context, nodeID string) (*stats.Re
 	if nodeID == j.nodeID {
 		return j.sampler.Report(), nil
 	}
-	conn, err := j.nodes.DialNode(ctx, nodeID)
-	if err != nil {
-		return nil, err
-	}
-	return stats.Fetch(ctx, conn)
+	return stats.Fetch(ctx, j.nodes.DialNode, nodeID)
 }
 
 // stats returns the metrics of this node's manager, nil if there are none.

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"net"
 	"os"
 
 	"github.com/meshswarm/meshswarm/agent/backup/keeper"
@@ -43,8 +42,7 @@ func (m *membership) newVerifier() *keeper.Verifier {
 			if node == m.nodeID {
 				return m.scratch.Start(ctx, d, fill)
 			}
-			dial := func(ctx context.Context) (net.Conn, error) { return m.nodes.DialNode(ctx, node) }
-			return scratch.Send(ctx, dial, d, fill)
+			return scratch.Send(ctx, m.nodes.DialNode, node, d, fill)
 		},
 		ImageGaps: m.imageUpkeep.BackupGaps,
 		Logger:    m.settings.Logger.With("component", "backups"),

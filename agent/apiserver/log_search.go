@@ -2,9 +2,9 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"time"
@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/agent/manager/logsearch"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -85,24 +86,13 @@ func (s *Server) getFromNode(
 	if m.Dialer == nil {
 		return nil, apierr.Unavailable("this node is in no swarm")
 	}
-	url := "http://node" + route.MeshPath() + "?" + query.Encode()
-	request, err := http.NewRequestWithContext(ctx, route.Method, url, nil)
-	if err != nil {
-		return nil, err
+
+	client := meshport.Client{Dial: m.Dialer.DialNode, AnswerTime: searchAnswerTime}
+	body, err := client.Ask(ctx, n.ID, route.Method, route.MeshPath()+"?"+query.Encode(), nil)
+	if status, ok := errors.AsType[meshport.StatusError](err); ok {
+		return nil, fmt.Errorf("node %s answers %w", n.Name(), status)
 	}
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return m.Dialer.DialNode(ctx, n.ID) }
-	transport := &http.Transport{
-		DialContext: dial, DisableKeepAlives: true, DisableCompression: true, ResponseHeaderTimeout: searchAnswerTime,
-	}
-	response, err := transport.RoundTrip(request)
-	if err != nil {
-		return nil, err
-	}
-	if response.StatusCode != http.StatusOK {
-		_ = response.Body.Close()
-		return nil, fmt.Errorf("node %s answers %s", n.Name(), response.Status)
-	}
-	return response.Body, nil
+	return body, err
 }
 
 // askSelfForLogs searches in a goroutine, which ends when ctx does or the result is closed.

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -98,18 +99,12 @@ func proxyToNode(w http.ResponseWriter, r *http.Request, d Dialer, n *state.Node
 	if n == nil {
 		return apierr.NotFound("the task's node is gone")
 	}
-	transport := &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return d.DialNode(ctx, n.ID)
-		},
-		DisableKeepAlives:  true,
-		DisableCompression: true,
-	}
-	defer transport.CloseIdleConnections()
+
+	transport := meshport.Client{Dial: d.DialNode}.To(r.Context(), n.ID)
 	p := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
-			pr.Out.URL = &url.URL{Scheme: "http", Host: "node", Path: path, RawQuery: pr.In.URL.RawQuery}
-			pr.Out.Host = "node"
+			pr.Out.URL = &url.URL{Scheme: "http", Host: meshport.Host, Path: path, RawQuery: pr.In.URL.RawQuery}
+			pr.Out.Host = meshport.Host
 			endAtLength(pr.Out)
 		},
 		Transport: transport, FlushInterval: -1, ModifyResponse: ownHeaders,

@@ -220,21 +220,12 @@ type bufferedConn struct {
 func (c bufferedConn) Read(p []byte) (int, error) { return c.r.Read(p) }
 
 func newClient(dial Dial) *http.Client {
-	return &http.Client{
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{
-			IdleConnTimeout: headerTimeout, MaxResponseHeaderBytes: 16 << 10, DisableCompression: true,
-			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-				to, err := netip.ParseAddrPort(addr)
-				if err != nil {
-					return nil, err
-				}
-				ctx, cancel := context.WithTimeout(ctx, headerTimeout)
-				defer cancel()
-				return dial(ctx, to)
-			},
-		},
+	dialInTime := func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, headerTimeout)
+		defer cancel()
+		return dial(ctx, to)
 	}
+	return meshport.Client{Dial: meshport.ByAddr(dialInTime)}.HTTP(headerTimeout)
 }
 
 // remote returns the repository of a set on another node.

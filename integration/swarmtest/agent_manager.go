@@ -97,11 +97,7 @@ func (m observedManager) Run(ctx context.Context, up func()) error {
 
 func (a *agent) fetchReport(ctx context.Context, nodeID string) (*stats.Report, error) {
 	addr := a.assignments.Get().Nodes[nodeID].Mesh.Addr
-	conn, err := a.sockets.dial(ctx, netip.AddrPortFrom(addr, meshport.TaskProxy))
-	if err != nil {
-		return nil, err
-	}
-	return stats.Fetch(ctx, conn)
+	return stats.Fetch(ctx, meshport.ByAddr(a.sockets.dial), netip.AddrPortFrom(addr, meshport.TaskProxy).String())
 }
 
 // noPlugins implements manager.ClusterVolumes for a swarm without CSI plugins.

@@ -206,8 +206,8 @@ func TestSend(t *testing.T) {
 			_ = http.NewResponseController(w).Flush()
 			<-answered // the API lingers like this
 		}))
-		dial := func(context.Context) (net.Conn, error) { return net.Dial("tcp", server.Listener.Addr().String()) }
-		got := Send(t.Context(), dial, n.d, func(sink snapshot.Sink) error {
+		dial := func(_ context.Context, addr string) (net.Conn, error) { return net.Dial("tcp", addr) }
+		got := Send(t.Context(), dial, server.Listener.Addr().String(), n.d, func(sink snapshot.Sink) error {
 			err := errors.Join(sink.Entry(&snapshot.Entry{Path: "data", Type: snapshot.Dir}),
 				sink.Entry(&snapshot.Entry{Path: "data/a", Type: snapshot.File, Size: blocks * snapshot.BlockSize}))
 			for i := int64(0); i < blocks && err == nil; i++ {

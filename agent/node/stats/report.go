@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"slices"
 	"unicode"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
 )
 
 // ReportPath is where a node serves its Report to managers.
@@ -105,28 +105,14 @@ type PairReport struct {
 
 var errReportSize = errors.New("the report is too large")
 
-// Fetch requests the report of the node at the other end of conn, and closes conn.
-func Fetch(ctx context.Context, conn net.Conn) (*Report, error) {
-	defer conn.Close()
-	transport := &http.Transport{
-		DialContext:            func(context.Context, string, string) (net.Conn, error) { return conn, nil },
-		DisableKeepAlives:      true,
-		DisableCompression:     true,
-		MaxResponseHeaderBytes: 4 << 10,
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://node"+ReportPath, nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := transport.RoundTrip(req)
+// Fetch requests the report of another node.
+func Fetch(ctx context.Context, dial meshport.Dial, nodeID string) (*Report, error) {
+	body, err := meshport.Client{Dial: dial}.Ask(ctx, nodeID, http.MethodGet, ReportPath, nil)
 	if err != nil {
 		return nil, fmt.Errorf("request the report: %w", err)
 	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("request the report: status %d", resp.StatusCode)
-	}
-	return readReport(resp.Body)
+	defer body.Close()
+	return readReport(body)
 }
 
 func readReport(from io.Reader) (*Report, error) {

@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http/httptest"
@@ -82,12 +83,9 @@ func TestSampler(t *testing.T) {
 	s.cfg.Builtin = true
 	server := httptest.NewServer(s)
 	defer server.Close()
-	conn, err := net.Dial("tcp", server.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	dial := func(_ context.Context, addr string) (net.Conn, error) { return net.Dial("tcp", addr) }
 	asked := time.Now().Unix()
-	got, err := Fetch(t.Context(), conn)
+	got, err := Fetch(t.Context(), dial, server.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

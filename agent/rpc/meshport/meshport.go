@@ -1,5 +1,6 @@
-// Package meshport lists the TCP ports at a node's mesh address with their limits, and serves HTTP on them. Only nodes
-// reach these ports, and WireGuard has authenticated a caller's address. Each server decides which nodes it admits.
+// Package meshport lists the TCP ports at a node's mesh address with their limits, serves HTTP on them, and has the
+// client that asks other nodes. Only nodes reach these ports, and WireGuard has authenticated a caller's address. Each
+// server decides which nodes it admits.
 package meshport
 
 import (

@@ -127,19 +127,7 @@ func New(cfg Config) (*Exchange, error) {
 		}),
 	}
 	x.pusher = newPusher(cfg, &x.staging, x.log)
-	x.http = &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			to, err := netip.ParseAddrPort(addr)
-			if err != nil {
-				return nil, err
-			}
-			return cfg.Dial(ctx, to)
-		},
-		DisableKeepAlives:      true,
-		DisableCompression:     true,
-		ResponseHeaderTimeout:  answerTimeout,
-		MaxResponseHeaderBytes: 16 << 10,
-	}}
+	x.http = meshport.Client{Dial: meshport.ByAddr(cfg.Dial), AnswerTime: answerTimeout}.HTTP(0)
 	if cfg.Registry != nil {
 		if err := errors.Join(cfg.Registry.Register(x.transfers), cfg.Registry.Register(x.received)); err != nil {
 			return nil, err
