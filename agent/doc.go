@@ -30,7 +30,7 @@
 //	  container_attach.go   docker run --network
 //	  stats.go              what the node measures; site_keys.go: the certificates of sites
 //	A manager
-//	  manager_jobs.go       collects metrics, sends notifications, keeps backups; authority.go: the swarm's CA
+//	  manager_jobs.go       the loops that a manager runs for the node; authority.go: the swarm's CA
 //	  raft_recovery.go      storage that has failed; force_new_cluster.go: a lost quorum; restore.go: a backup
 //
 // The features are in internal: control (the control API), node (data plane, facts, listeners), volume and web.

@@ -4,58 +4,61 @@ import (
 	"cmp"
 	"context"
 	"net/netip"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/apiserver"
 	"github.com/meshswarm/meshswarm/agent/backup/keeper"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/agent/manager/control"
 	"github.com/meshswarm/meshswarm/agent/manager/notify"
 	"github.com/meshswarm/meshswarm/agent/node/config"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/agent/node/imageupkeep"
 	"github.com/meshswarm/meshswarm/agent/node/stats"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
-// roleLook is how often a node checks whether its manager has started or stopped.
-const roleLook = time.Second
-
-// managerJobs runs what a manager does besides the control plane: it collects the metrics of all nodes, and as the
-// leader sends notifications and keeps backups.
+// managerJobs has what a manager does besides the control plane: it collects the metrics of all nodes and sends
+// notifications, and as the leader carries out deploys and keeps backups.
 type managerJobs struct {
 	nodeID   string
 	settings config.Settings
 	sockets  *handover.Sockets
-	cluster  func() *manager.Cluster // nil while no manager runs
 	sampler  *stats.Sampler
 	nodes    meshDialer
 	images   *imageupkeep.Upkeep
 	notifier notify.Notifier // without its Cluster
 	backup   keeper.Writer
 	verifier *keeper.Verifier
+	ofAPI    []manager.Job // apiserver.Server.LeaderJobs
 
 	// collector is nil while no manager runs.
 	collector atomic.Pointer[stats.Collector]
 }
 
-// run runs the jobs whenever a manager runs on this node, until ctx ends.
-func (j *managerJobs) run(ctx context.Context) error {
-	for {
-		if cluster := j.cluster(); cluster != nil {
-			j.runFor(ctx, cluster)
-		}
-		if ctxtime.Sleep(ctx, ctxtime.UntilAligned(roleLook)) != nil {
-			return nil
-		}
+// of implements manager.Config.Jobs.
+func (j *managerJobs) of(cluster *manager.Cluster) manager.Jobs {
+	notifier := j.notifier
+	notifier.Cluster = cluster
+	backups := &keeper.Keeper{
+		Cluster: cluster, Write: j.backup.Write, Images: j.images,
+		Logger: j.settings.Logger.With("component", "backups"),
+	}
+
+	return manager.Jobs{
+		Always: []manager.Job{
+			func(ctx context.Context) { j.collect(ctx, cluster) },
+			func(ctx context.Context) { j.images.PrefetchImages(ctx, cluster.Store()) },
+			notifier.Run, // a follower reports that there is no leader
+		},
+		Leading: append([]manager.Job{
+			backups.Run,
+			func(ctx context.Context) { j.verifier.Run(ctx, cluster) },
+		}, j.ofAPI...),
 	}
 }
 
-// runFor collects metrics, sends notifications and makes backups, until ctx ends or the manager behind cluster stops.
-func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
+// collect collects the metrics of all nodes until ctx ends.
+func (j *managerJobs) collect(ctx context.Context, cluster *manager.Cluster) {
 	c := stats.NewCollector(stats.CollectorConfig{
 		Store: cluster.Store(),
 		HasLeader: func() bool {
@@ -69,26 +72,7 @@ func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 	})
 	j.collector.Store(c)
 	defer j.collector.Store(nil)
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	running.Go(func() { c.Run(ctx) })
-	running.Go(func() { j.images.PrefetchImages(ctx, cluster.Store()) })
-	notifier := j.notifier
-	notifier.Cluster = cluster
-	running.Go(func() { notifier.Run(ctx) })
-	loop := keeper.Keeper{
-		Cluster: cluster, Write: j.backup.Write, Images: j.images,
-		Logger: j.settings.Logger.With("component", "backups"),
-	}
-	running.Go(func() { loop.Run(ctx) })
-	running.Go(func() { j.verifier.Run(ctx, cluster) })
-	for range ctxtime.AlignedTicks(ctx, roleLook) {
-		if now := j.cluster(); now == nil || now.Store() != cluster.Store() {
-			return
-		}
-	}
+	c.Run(ctx)
 }
 
 func (j *managerJobs) fetchReport(ctx context.Context, nodeID string) (*stats.Report, error) {

@@ -49,6 +49,8 @@ type process struct {
 	takeover *takeover
 	// forwarded serves the API's requests that other managers pass on, and taskProxy those that come through the mesh.
 	forwarded, taskProxy http.Handler
+	// apiJobs are the API's loops that run while this node leads.
+	apiJobs []manager.Job
 	// readSwarm reads the swarm's state, in which the leader looks for problems to send notifications about.
 	readSwarm notify.Reader
 }

@@ -59,6 +59,7 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		ExternalCA:      cfssl.New(m.identity.get, s.Logger),
 		SecretDriver:    secretdriver.New(m.engine, s.Path(datadir.Plugins)).Secret,
 		ClusterVolumes:  m.clusterVolumes,
+		Jobs:            m.jobs.of,
 		Migrate:         migrate.Swarm,
 		Logger:          s.Logger,
 		Registry:        r,
@@ -86,7 +87,6 @@ func (m *membership) buildManagerJobs() {
 		nodeID:   m.nodeID,
 		settings: s,
 		sockets:  m.sockets,
-		cluster:  m.supervisor.Cluster,
 		sampler:  m.sampler,
 		nodes:    m.nodes,
 		images:   m.imageUpkeep,
@@ -97,6 +97,7 @@ func (m *membership) buildManagerJobs() {
 			Logger: s.Logger.With("component", "notify"),
 		},
 		verifier: m.newVerifier(),
+		ofAPI:    m.apiJobs,
 		backup:   keeper.Writer{NodeID: m.nodeID, Version: s.Version, Logger: s.Logger},
 	}
 }

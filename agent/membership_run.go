@@ -55,7 +55,6 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.renewer.run)
 	run(m.plane.Rekeyer.Run)
 	run(m.supervisor.Run)
-	run(m.jobs.run)
 	run(m.last.run)
 	run(m.session.run)
 	run(m.status.awaitReady)

@@ -169,6 +169,7 @@ func newDaemon(ctx context.Context, cfg config.Config) (*daemon, error) {
 		return nil, err
 	}
 	d.forwarded, d.taskProxy = d.api.Handler(), d.api.TaskProxy()
+	d.apiJobs = d.api.LeaderJobs()
 	d.readSwarm = apiserver.SwarmReader(d.api)
 	return d, nil
 }

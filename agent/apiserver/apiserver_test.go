@@ -344,8 +344,13 @@ func start(t *testing.T, cfg Config) (*Server, *client.Client) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
+	var jobs sync.WaitGroup
+	for _, job := range s.LeaderJobs() {
+		jobs.Go(func() { job(ctx) })
+	}
 	t.Cleanup(func() {
 		cancel()
+		jobs.Wait()
 		if err := <-done; err != nil {
 			t.Errorf("Run: %v", err)
 		}

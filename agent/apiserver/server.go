@@ -241,6 +241,15 @@ func New(cfg Config) (*Server, error) {
 // Listening is closed when the socket accepts connections.
 func (s *Server) Listening() <-chan struct{} { return s.listening }
 
+// LeaderJobs returns the loops that finish what requests have stored: deploys, and the removal of volumes. The caller
+// runs them while this node leads (manager.Jobs).
+func (s *Server) LeaderJobs() []func(context.Context) {
+	return []func(context.Context){
+		func(ctx context.Context) { s.backend.RunDeploys(ctx, s.log) },
+		func(ctx context.Context) { s.backend.RunDiscards(ctx, s.log) },
+	}
+}
+
 // Run serves the socket until ctx ends, and can be called once. Streams end with ctx; other requests in progress get a
 // few seconds to finish.
 func (s *Server) Run(ctx context.Context) error {
@@ -263,15 +272,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		s.backend.RunDeploys(gctx, s.log)
-		return nil
-	})
-	g.Go(func() error {
 		s.origins.run(gctx)
-		return nil
-	})
-	g.Go(func() error {
-		s.backend.RunDiscards(gctx, s.log)
 		return nil
 	})
 	g.Go(func() error {

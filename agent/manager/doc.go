@@ -8,6 +8,8 @@
 // The rest of the node and the API see the swarm as a Cluster (cluster.go), which also raises the swarm's level once
 // all nodes support the next one.
 //
+//	jobs                  jobs.go runs what the node adds: metrics and notifications, and the leader's deploys and
+//	                      backups
 //	a new swarm           bootstrap.go: the defaults of its settings, such as subnet sizes and raft's snapshot
 //	                      interval
 //	members of raft       raft_members.go: who they are, and at which addresses

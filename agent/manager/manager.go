@@ -66,6 +66,8 @@ type Config struct {
 	SecretDriver dispatch.SecretDriver
 	// ClusterVolumes attaches cluster volumes to nodes, while this manager leads.
 	ClusterVolumes ClusterVolumes
+	// Jobs is called once, by New. It may be nil.
+	Jobs func(*Cluster) Jobs
 	// Migrate converts the objects that earlier releases have stored (migrate.Swarm). It may be nil.
 	Migrate  func(context.Context, *state.Store, state.Propose) error
 	Logger   *slog.Logger
@@ -102,6 +104,7 @@ type Manager struct {
 	announcer  *discovery.Announcer
 	sites      *cert.Leader
 	cluster    *Cluster
+	jobs       *jobRunner
 	term       atomic.Uint64 // the last one in which this manager has led
 }
 
@@ -119,6 +122,12 @@ func New(c Config) (*Manager, error) {
 			return nil, err
 		}
 	}
+
+	var jobs Jobs
+	if c.Jobs != nil {
+		jobs = c.Jobs(m.cluster)
+	}
+	m.jobs = newJobRunner(jobs)
 	return m, nil
 }
 
@@ -243,13 +252,19 @@ func (m *Manager) buildRoutes() error {
 // Cluster implements Instance.
 func (m *Manager) Cluster() *Cluster { return m.cluster }
 
-// Run implements Instance: it serves the control port and takes part in raft. When outer ends, leadership is
-// transferred before anything here stops.
+// Run implements Instance: it serves the control port, takes part in raft, and runs the jobs. When outer ends,
+// leadership is transferred before anything but the jobs stops.
 func (m *Manager) Run(outer context.Context, up func()) error {
 	ln, err := m.ListenControl(m.Listen.String())
 	if err != nil {
 		return err
 	}
+
+	jobsCtx, stopJobs := context.WithCancel(outer)
+	defer m.jobs.running.Wait()
+	defer stopJobs()
+	m.jobs.start(jobsCtx, m.raft.Ready())
+
 	inner, end := context.WithCancel(context.WithoutCancel(outer))
 	defer end()
 	g, ctx := errgroup.WithContext(inner)
@@ -267,7 +282,8 @@ func (m *Manager) Run(outer context.Context, up func()) error {
 	g.Go(func() error { return m.serve(ctx, ln) })
 	g.Go(func() error { return m.raft.Run(ctx) })
 	g.Go(func() error {
-		if err := m.raft.Lead(ctx, m.leadTerm); !errors.Is(err, raft.ErrStopped) {
+		lead := func(ctx context.Context, term uint64) error { return m.leadTerm(ctx, jobsCtx, term) }
+		if err := m.raft.Lead(ctx, lead); !errors.Is(err, raft.ErrStopped) {
 			return err
 		}
 		return nil
@@ -309,8 +325,9 @@ func (m *Manager) joinRaft(ctx context.Context, up func()) error {
 	return m.cluster.keepInRaft(ctx, m.Client, m.Managers, addr)
 }
 
-// leadTerm runs the leader's loops until ctx ends, for one term. An error from any of them ends the leadership.
-func (m *Manager) leadTerm(ctx context.Context, term uint64) error {
+// leadTerm runs the leader's loops until ctx ends, for one term. An error from any of them ends the leadership. The
+// leader's jobs also end with jobsCtx.
+func (m *Manager) leadTerm(ctx, jobsCtx context.Context, term uint64) error {
 	m.term.Store(term)
 	if m.store.View().Cluster() == nil {
 		if err := m.createCluster(ctx); err != nil {
@@ -322,6 +339,7 @@ func (m *Manager) leadTerm(ctx context.Context, term uint64) error {
 	m.relay.SetLeading(true)
 	defer m.relay.SetLeading(false)
 	g, ctx := errgroup.WithContext(ctx)
+	context.AfterFunc(ctx, m.jobs.lead(jobsCtx))
 	for _, loop := range []func(context.Context) error{
 		m.leader.Run,
 		m.leader.RunRotations,

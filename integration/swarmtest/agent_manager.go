@@ -54,6 +54,7 @@ func (a *agent) newManager(ctx context.Context) (manager.Instance, error) {
 		DialACME:       a.sockets.dialTCP,
 		Loopback:       true,
 		ClusterVolumes: noPlugins{},
+		Jobs:           a.jobs,
 		Logger:         a.log,
 		ListenControl:  func(string) (net.Listener, error) { return a.sockets.listen(controlPort) },
 		LeaseClock:     a.uptime,
@@ -63,36 +64,48 @@ func (a *agent) newManager(ctx context.Context) (manager.Instance, error) {
 			}
 		},
 	})
-	return observedManager{m, a}, err
+	return observedManager{m, n.swarm.observer}, err
 }
 
-// observedManager runs a manager with its statistics and backups, and shows its commits to the swarm's observer.
+// jobs implements manager.Config.Jobs.
+func (a *agent) jobs(cluster *manager.Cluster) manager.Jobs {
+	return manager.Jobs{
+		Always: []manager.Job{func(ctx context.Context) { a.collect(ctx, cluster) }},
+		Leading: append(a.api.LeaderJobs(),
+			a.newKeeper(cluster).Run,
+			func(ctx context.Context) { a.verifier.Run(ctx, cluster) },
+		),
+	}
+}
+
+// observedManager shows a manager's commits to the swarm's observer, from the first that it loads.
 type observedManager struct {
 	*manager.Manager
-	agent *agent
+	observer *observer
 }
 
 func (m observedManager) Run(ctx context.Context, up func()) error {
-	cluster := m.Cluster()
+	var following sync.WaitGroup
+	defer following.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	following.Go(func() { _ = m.Cluster().Store().Follow(ctx, func(state.View) {}, m.observer.see) })
+	return m.Manager.Run(ctx, up)
+}
+
+func (a *agent) collect(ctx context.Context, cluster *manager.Cluster) {
 	collector := stats.NewCollector(stats.CollectorConfig{
 		Store: cluster.Store(),
 		HasLeader: func() bool {
 			id, _ := cluster.Leader()
 			return id != ""
 		},
-		Report: m.agent.fetchReport,
-		Logger: m.agent.log,
+		Report: a.fetchReport,
+		Logger: a.log,
 	})
-	m.agent.collector.Store(collector)
-	defer m.agent.collector.Store(nil)
-	var beside sync.WaitGroup
-	defer beside.Wait()
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	beside.Go(func() { collector.Run(ctx) })
-	beside.Go(func() { m.agent.newKeeper(cluster).Run(ctx) })
-	beside.Go(func() { _ = cluster.Store().Follow(ctx, func(state.View) {}, m.agent.node.swarm.observer.see) })
-	return m.Manager.Run(ctx, up)
+	a.collector.Store(collector)
+	defer a.collector.Store(nil)
+	collector.Run(ctx)
 }
 
 func (a *agent) fetchReport(ctx context.Context, nodeID string) (*stats.Report, error) {

@@ -72,10 +72,10 @@ func (u *uploader) run(ctx context.Context) {
 	}
 }
 
-// step makes a round if one is due. The round ends early if the manager stops leading, or the setup changes.
+// step makes a round if one is due. The round ends early if the setup changes.
 func (u *uploader) step(ctx context.Context, now time.Time) {
 	v := u.Cluster.Store().View()
-	if !u.leads(v) {
+	if !hasBackups(v) {
 		u.next, u.begun = time.Time{}, nil
 		return
 	}
@@ -99,7 +99,7 @@ func (u *uploader) step(ctx context.Context, now time.Time) {
 		case <-watch.C:
 			latest := u.Cluster.Store().View()
 			isTakenOver := latest.Cluster().Generation() != v.Cluster().Generation()
-			if !u.leads(latest) || isTakenOver || !isSameSetup(latest.Cluster().Backups, v.Cluster().Backups) {
+			if !hasBackups(latest) || isTakenOver || !isSameSetup(latest.Cluster().Backups, v.Cluster().Backups) {
 				cancel()
 			}
 		}

@@ -35,7 +35,6 @@ const (
 type Cluster interface {
 	Store() *state.Store
 	Propose(ctx context.Context, b state.Batch) (index uint64, err error)
-	IsLeader() bool
 }
 
 // Keeper makes the backups while its manager leads. All exported fields must be set.
@@ -56,7 +55,7 @@ type Keeper struct {
 	checked  time.Time // when the newest backup was last known to be this swarm's
 }
 
-// Run returns when ctx ends.
+// Run makes backups until ctx ends. The leader runs it for its term.
 func (k *Keeper) Run(ctx context.Context) {
 	var uploading sync.WaitGroup
 	defer uploading.Wait()
@@ -69,7 +68,7 @@ func (k *Keeper) Run(ctx context.Context) {
 // step makes a backup if one is due, and records the outcome in the store.
 func (k *Keeper) step(ctx context.Context, now time.Time) {
 	v := k.Cluster.Store().View()
-	if !k.leads(v) {
+	if !hasBackups(v) {
 		return
 	}
 	b := v.Cluster().Backups
@@ -80,7 +79,7 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 	k.next, k.restored = now.Add(lookEvery), restored
 	k.nameImages(ctx, v, now)
 	v = k.Cluster.Store().View()
-	if !k.leads(v) {
+	if ctx.Err() != nil || !hasBackups(v) {
 		return
 	}
 	b = v.Cluster().Backups
@@ -110,11 +109,6 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 		k.saved = [sha256.Size]byte{} // the next backup records its own outcome
 	}
 	k.roundDue.Store(true)
-}
-
-// leads reports whether the swarm has off-site backups, and this manager is the one to make them.
-func (k *Keeper) leads(v state.View) bool {
-	return hasBackups(v) && k.Cluster.IsLeader()
 }
 
 func hasBackups(v state.View) bool { return v.Cluster() != nil && v.Cluster().Backups != nil }

@@ -14,7 +14,6 @@ import (
 type leader struct{ store *state.Store }
 
 func (l leader) Store() *state.Store { return l.store }
-func (leader) IsLeader() bool        { return true }
 
 func (l leader) Propose(_ context.Context, b state.Batch) (uint64, error) {
 	return l.store.Index() + 1, l.store.Apply(l.store.Index()+1, b)

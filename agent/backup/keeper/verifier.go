@@ -47,15 +47,15 @@ type Verifier struct {
 	ImageGaps func(state.View) []state.BackupGap
 	Logger    *slog.Logger
 
-	busy sync.Mutex
+	mu     sync.Mutex
+	cancel context.CancelCauseFunc // ends the rehearsal that is under way; nil if there is none
 }
 
-// Run rehearses whenever the schedule says so while the manager leads. It returns when ctx ends.
+// Run rehearses whenever the schedule says so, until ctx ends. The leader runs it for its term. When it returns, it
+// also ends a rehearsal that a user has started.
 func (f *Verifier) Run(ctx context.Context, c Cluster) {
+	defer f.abort()
 	for notBefore := time.Now().Add(settleTime); ctxtime.Sleep(ctx, time.Minute) == nil; {
-		if !c.IsLeader() {
-			notBefore = time.Now().Add(settleTime)
-		}
 		if time.Now().Before(notBefore) || !isDue(c.Store().View().Cluster(), time.Now()) {
 			continue
 		}
@@ -82,21 +82,14 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 	if live.Cluster() == nil || live.Cluster().Backups == nil {
 		return api.Rehearsal{}, ErrNoBackups
 	}
-	if !f.busy.TryLock() {
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if !f.begin(cancel) {
 		return api.Rehearsal{}, apierr.Conflict("a rehearsal is under way: try again when it has ended")
 	}
-	defer f.busy.Unlock()
-	ctx, cancel := context.WithCancelCause(ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer cancel(nil)
-	watching.Go(func() {
-		for ctxtime.Sleep(ctx, lookEvery) == nil {
-			if !c.IsLeader() {
-				cancel(errors.New("the swarm has another leader: run the command again"))
-			}
-		}
-	})
+	defer f.end()
+
 	b := live.Cluster().Backups
 	report, err := verify.Run(ctx, verify.Config{
 		Store: b.Store, Live: c.Store().View, Progress: progress, ImageGaps: f.ImageGaps,
@@ -117,6 +110,32 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 	}
 	f.Logger.Info("recovery rehearsed", "passed", report.Passed, "dur", time.Since(report.Began))
 	return report, record(ctx, c, report)
+}
+
+// begin registers a rehearsal, unless another is under way.
+func (f *Verifier) begin(cancel context.CancelCauseFunc) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.cancel != nil {
+		return false
+	}
+	f.cancel = cancel
+	return true
+}
+
+func (f *Verifier) end() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.cancel = nil
+}
+
+func (f *Verifier) abort() {
+	f.mu.Lock()
+	cancel := f.cancel
+	f.mu.Unlock()
+	if cancel != nil {
+		cancel(errors.New("the swarm has another leader: run the command again"))
+	}
 }
 
 // startSomewhere starts a database on the first node that can. It asks only the nodes that are trusted with the

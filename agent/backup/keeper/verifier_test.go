@@ -124,3 +124,20 @@ func TestRehearsalIsDueAfterAJumpOfTheClock(t *testing.T) {
 		}
 	}
 }
+
+func TestRehearsalEndsWithTheTerm(t *testing.T) {
+	var f Verifier
+	rehearsal, cancel := context.WithCancelCause(t.Context())
+	f.begin(cancel)
+	if f.begin(cancel) {
+		t.Error("a second rehearsal has begun, want only one at a time")
+	}
+
+	term, endTerm := context.WithCancel(t.Context())
+	endTerm()
+	f.Run(term, leader{state.New()})
+
+	if err := context.Cause(rehearsal); err == nil || !strings.Contains(err.Error(), "another leader") {
+		t.Errorf("after the term, the rehearsal has the error %v, want one that names the new leader", err)
+	}
+}

@@ -35,7 +35,7 @@ const (
 	lastLineBytes = 1 << 10
 )
 
-// RunDeploys carries out the swarm's deploys whenever this node leads, until ctx ends.
+// RunDeploys carries out the swarm's deploys until ctx ends. The leader runs it for its term.
 func (b *Backend) RunDeploys(ctx context.Context, log *slog.Logger) {
 	d := deployRunner{Backend: b, log: log}
 	for {

@@ -29,12 +29,12 @@ const (
 	maxDiscardError = 300
 )
 
-// RunDiscards has the nodes delete the volumes of removed stacks whenever this node leads, until ctx ends: those that a
-// user has removed (state.Discard), and those that have only the files of a project.
+// RunDiscards has the nodes delete the volumes of removed stacks until ctx ends: those that a user has removed
+// (state.Discard), and those that have only the files of a project. The leader runs it for its term.
 func (b *Backend) RunDiscards(ctx context.Context, log *slog.Logger) {
 	d := discarder{Backend: b, log: log}
 	for pass := 1; ctxtime.Sleep(ctx, ctxtime.UntilAligned(discardLook)) == nil; pass++ {
-		if c, ok := b.Node.Cluster(); ok && c.IsLeader() {
+		if c, ok := b.Node.Cluster(); ok {
 			d.pass(ctx, c, pass%slowPasses == 0)
 		}
 	}
