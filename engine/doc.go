@@ -20,32 +20,18 @@
 // (engine/imagestore) keeps each step as an unlisted image, and agent/worker/imagecopy copies the result to other
 // nodes.
 //
-// Engine connects the parts below, and each part holds only the others that it uses. Requests run concurrently. The
+// Engine connects several parts, and each part holds only the others that it uses. Requests run concurrently. The
 // table's lock guards the state of all containers; execs, volumes, events and images each have their own. Where locks
 // nest, the order is volumes, table, images.
 //
-//	Engine            engine.go; system.go: docker info and df; damaged.go: reports of damaged records
-//	HTTP              routes.go: all routes, and the two networks; filters.go, fields.go: what requests may contain
-//	containerTable    table.go: finding, storing, waiting; container.go: one container's record and state
-//	creator           create.go: docker create and its defaults; mounts.go: volumes, bind mounts and tmpfs
-//	lifecycle         lifecycle.go: start, stop, kill, pause, restart policies; remove.go; health.go: health checks
-//	launcher          launch.go: starting the shim; spec.go: the OCI configuration; etc_files.go: hosts, resolv.conf
-//	                  init_files.go: /.dockerenv and /etc/mtab
-//	                  native.go, gvisor.go, plain.go: what the kernel, gVisor, and gVisor without namespaces add
-//	                  users.go; guess.go: who owns the files with a single user; range.go: with a range of IDs
-//	                  devices.go: devices by path and through CDI
-//	                  limits.go: limits, and the memory guard; control groups are in engine/cgroup
-//	runtimes          runtime.go: which one runs a container; check.go: why a machine allows none
-//	                  format.go: whether its files belong to a range of user IDs
-//	execs             exec.go: docker exec
-//	console           attach.go: docker attach and run; logs.go: docker logs, with engine/shimlog
-//	inspector         list.go: docker inspect and ps; stats.go: docker stats and top
-//	containerFiles    copy.go: docker cp and export; changes.go: docker diff; mounted.go: secrets and configs
-//	volumes           volumes.go; volume_records.go: storing and recovering them
-//	imageStore        rootfs.go: an image's files for containers; images.go, import.go: the routes of images
-//	registrySettings  registries.go: pull, push, login, mirrors and the proxy
-//	eventLog          events.go: docker events
-//	runner            run.go: RUN in builds; run_mounts.go, run_caches.go: its mounts; builds.go: the routes of builds
+// Start with routes.go, which has all routes, and follow a container through these parts:
+//
+//	containerTable  finds and stores the records of containers (table.go)
+//	creator         docker create and its defaults (create.go)
+//	lifecycle       start, stop, kill, pause and restart policies (lifecycle.go)
+//	runtimes        which runtime runs a container (runtime.go), and why a machine allows none (check.go)
+//	launcher        starts the shim (launch.go) with an OCI configuration (spec.go). native.go, gvisor.go and plain.go
+//	                add what the kernel, gVisor, and gVisor without namespaces need
 //
 // After an update of gVisor, run the tests of engine/gvisor/sentry and engine/gvisor/locks, which reach
 // its unexported tables through go:linkname. The first does so because gVisor's Go module lacks the compiled seccomp

@@ -21,17 +21,7 @@
 // network. It is attached last and holds the default route, because a reply to the client's real address must leave on
 // the link where the request arrived. Its tasks cannot reach each other.
 //
-//	the route of a packet  fabric.go, tables.go; link*.go; mesh_port.go
-//	VIPs                   fabric_vip.go, flow*.go
-//	published ports        publish_listen.go opens them; publish_pick.go balances; publish_tcp.go, publish_udp.go;
-//	                       publish_peer*.go: between nodes; udp_flows.go: when a UDP client is forgotten;
-//	                       publish_source.go: the address that a task sees
-//	kernel sockets         kernel_dial.go, kernel_*.go: sites and host-mode ports bypass the stack
-//	egress                 egress*.go; egress_list.go: a service's list; uplink.go: machines with only IPv6
-//	the gVisor stack       stack*.go; proxy.go; splice.go copies between connections; keepalive.go: dead peers
-//	DNS, ICMP, MTU         dns.go, icmp.go, path_mtu.go, path_probe.go
-//	metrics                fabric_metrics.go: packets and drops; proxy_metrics.go: connections; link_meter.go: each
-//	                       task's traffic
+// Files begin with their topic: fabric, link, flow, publish, kernel (sockets that bypass the stack), egress or stack.
 //
 // What runs: one goroutine per link reads it, and carries each packet to its destination, up to the write to another
 // link or into the mesh. WireGuard's goroutines call Write of the mesh port, one per node. One goroutine expires flows,

@@ -9,15 +9,8 @@
 // Salvage, Reinitialize and Discard work on the files of a manager that is not running. They start a new cluster from
 // one manager's state or from a backup, and make room for the other managers' state.
 //
-//	proposals, reads         propose.go, read_index.go, fsm.go
-//	leadership, members      lead.go, failover.go, members.go, catchup.go, voters.go, replicator.go
-//	connections              stream.go, dial.go, message_limit.go
-//	files                    storage.go, logstore.go, tail.go, stable_store.go, snapshots.go, reserve.go
-//	when to take a snapshot  snapshot_policy.go: by size; settings.go: by entries, and how many to keep, from the
-//	                         swarm's spec
-//	failing storage          safe_store.go and bbolt_check.go detect it; storage_error.go words it for users. The
-//	                         node continues without its manager, and repairs it (agent/raft_recovery.go)
-//	recovery                 salvage.go, reinitialize.go; agent/force_new_cluster.go and agent/restore.go call them
+// Start with propose.go and lead.go. If its storage fails (safe_store.go), a node continues without its manager, and
+// repairs it (agent/raft_recovery.go). agent/force_new_cluster.go and agent/restore.go start a recovery.
 //
 // Everything on disk except indexes, terms of entries and the managers' addresses in a snapshot's head is sealed.
 // Connections come from a Stream, which has authenticated them; this package limits how much they can make it read.

@@ -45,15 +45,9 @@
 // A place is a slot of a service, or a node for a global service. To mark something is to queue it for the next pass.
 // A held task has the desired state READY: its node prepares it, but does not start it until the leader releases it.
 //
-// The other files have the board's entries, and rules that belong to no part:
-//
-//	entries           service.go, revision.go, task.go, node.go, network.go with pool.go, cluster_volumes.go (CSI)
-//	which nodes fit   filter*.go, constraint*.go, generic_resources.go; flapping.go: nodes that keep going down
-//	their order       ranking.go, spread*.go
-//	restart policies  restart_policy.go; backoff.go: crash loops
-//	where data lives  internal/placement
-//
-// rotation.go is a loop of its own, for secrets and configs.
+// The other files have the entries of the board, and rules that belong to no part: filter.go and package constraint say
+// which nodes fit, ranking.go which is best, package locality where data lives, and backoff.go when a crash loop goes
+// on. rotation.go is a loop of its own, for secrets and configs.
 //
 // Nothing important is only in memory: addresses in use, restart attempts, the delay of a replacement and the state of
 // a rolling update are read from the store at the start of a term. What the parts keep beyond that, such as which
@@ -64,9 +58,9 @@
 //
 //	UPDATE=1 go test ./sched -run TestScenarios
 //
-// Overlap and CheckPreferences validate specs for the API, Explain explains decisions, and UpToDate
-// determines which tasks an update does not replace. Package sched/assign computes what each node is told, and
-// sched/volumeset decides about replicated volumes.
+// Overlap and CheckPreferences validate specs for the API, Explain explains decisions, and UpToDate determines which
+// tasks an update does not replace. Package sched/assign computes what each node is told, and sched/volumeset decides
+// about replicated volumes.
 //
 // The rules are those of Swarm. DESIGN.md describes where and why they differ.
 package sched

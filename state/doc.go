@@ -7,13 +7,9 @@
 // Neither are the other types that several packages share: managers in raft (member.go), volumes of a node's engine
 // (enginevolume.go) and containers of docker run --network (attachedcontainer.go).
 //
-//	labels            label_table*.go has a row for each; its constant is in labels.go or the file of its topic
-//	services          defaults.go, servicemode.go, update_order.go, readiness.go, hooks.go, runs.go, publish.go
-//	stacks            deploy.go: their history; part.go: its large entries; project.go: the habits of Compose
-//	secrets, configs  content.go, secret_env.go
-//	sites             site.go, web.go, certificate.go, dns.go
-//	volumes           volumeset.go, copy_policy.go, service_volumes.go, data_paths.go, clustervolume.go
-//	the swarm         access.go, backups.go, webhook.go, subnets.go
+// The other files are named after their topic. Each label has a row in label_table*.go. Subpackages have what needs no
+// store, such as the syntax of sites (sitespec), schedules (cron) and egress lists (egress), or builds on the objects,
+// such as the defaults of stacks (stackdefaults).
 //
 // A new kind of object or a new stored field must wait for the unreleased level (level.go), and needs an entry in
 // released_test.go. testdata/golden has the bytes that each release stored (internal/testing/goldentest).
@@ -43,5 +39,5 @@
 // it everything that a batch does not change. There are no goroutines here. Objects in views, commits and the store are
 // shared: Clone before changing one.
 //
-// Where batches come from: ../../sched and ../../agent. How batches reach every manager: ../DESIGN.md.
+// Batches come from sched and agent/manager. raft/DESIGN.md explains how they reach every manager.
 package state

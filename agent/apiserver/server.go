@@ -63,8 +63,8 @@ type Config struct {
 	NewSpec func() swarm.Spec
 	// NewUnlockKey creates a key that seals the managers' data (SWMKEY-1-…). If it is nil, managers cannot be locked.
 	NewUnlockKey func() (string, error)
-	// Usage measures the container of a process on this machine (docker.Usage) where the engine does not. If it is nil,
-	// only the engine measures.
+	// Usage measures the container of a process on this machine (executor.CgroupStats) where the engine does not. If it
+	// is nil, only the engine measures.
 	Usage func(pid int) (*container.StatsResponse, error)
 	// Upgrader replaces the node's program. If it is nil, this is not supported.
 	Upgrader Upgrader
@@ -97,9 +97,10 @@ type Member struct {
 	Authority    control.Authority
 	Attacher     Attacher
 	Dialer       Dialer
-	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange).
+	// DescribeImage returns which image a name means in the swarm, for images that no registry has
+	// (imagecopy.Exchange).
 	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
-	// ProvideImage makes a tag in the node's engine mean what it means in the swarm (image.Exchange).
+	// ProvideImage makes a tag in the node's engine mean what it means in the swarm (imagecopy.Exchange).
 	ProvideImage func(ctx context.Context, tag string) error
 	// AskRegistry resolves images in place of the engine: Podman asks no registry, and Docker downloads each manifest,
 	// which counts as a pull, and does not tell the cause of an error. It is nil with the built-in engine.

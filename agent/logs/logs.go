@@ -2,10 +2,7 @@
 // route alike. It stores nothing; nodes do that with agent/logs/logstore. No type here is safe for concurrent use,
 // except Writer and Grep.
 //
-//	logs.go       a line and its source            records.go    parsing an engine's log
-//	query.go      which lines are wanted           match.go      comparing texts; grep.go: the lines around a match
-//	merge.go      ordering by time, and the tail   position.go   resuming one log; cursor.go: all logs of a node
-//	stream.go     how lines travel                 request.go    the line of a site's request
+// Start with query.go, which says which lines are wanted, and stream.go, which says how they travel.
 package logs
 
 import (

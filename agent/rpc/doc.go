@@ -30,11 +30,7 @@
 // Server.Run owns the accept loop, a goroutine for each handshake, and those of net/http. It returns when all handlers
 // have returned. Client has a goroutine for each streamed body, which ends with that body (batched_body.go).
 //
-//	the server          server.go; auth.go: who is calling; limits.go, rate_limit.go
-//	reaching a manager  client.go: directly; http_proxy*.go: through an HTTP proxy; tunnel.go: through another
-//	                    manager
-//	joining             join.go; the leader's side is agent/manager/dispatch/joiner.go
-//	relays of the mesh  relay.go decides who may use one
+// Start with server.go and client.go. The leader's side of a join is agent/manager/dispatch/joiner.go.
 //
 // The messages themselves belong to the packages that register handlers, above all to dispatch.
 package rpc

@@ -3,10 +3,11 @@
 // agent/snapshot has the repositories. A place is where copies are stored: a node, or the off-site store. A set's
 // epoch rises with each new holder. The subpackages:
 //
-//	disk         reads and writes the files of volumes, and captures them at one instant
-//	disk/copier  is the process that touches those files
-//	disk/pause   is the process that pauses their writers
-//	lease        has the rules for when a holder may serve, and when another node may replace it
+//	disk    reads and writes the files of volumes, and captures them at one instant
+//	copier  is the process that touches those files
+//	pause   is the process that pauses their writers
+//	lease   has the rules for when a holder may serve, and when another node may replace it
+//	csi     provides cluster volumes, through CSI plugins
 //
 // A node has no plan of its own. The current state of a set determines which jobs must run (set.go). A job that is no
 // longer needed ends before another begins, and every job can start over after a restart. The jobs, by the node's role:

@@ -15,11 +15,8 @@
 //   - load.go has compose-go merge the files and replace their variables. errors.go finds the places of its errors.
 //   - keys.go decides for each key whether it is supported, has no effect in a swarm (a note), or would change the
 //     meaning of the file if it were ignored (an error).
-//   - service.go, container.go, mounts.go, ports.go, volumes.go, network.go and secret_config.go convert the rest.
-//     sites.go and site_long.go read x-web, and site_places.go finds the lines of its values. habits.go has the
-//     behavior that only Compose has, and project.go lets the caller replace the bind mounts.
-//
-// build.go, depends.go, jobs.go, copies.go, egress.go and secret_env.go read the keys of their topics.
+//   - service.go and the files named after other keys convert the rest. habits.go has the behavior that only Compose
+//     has, and project.go lets the caller replace the bind mounts.
 //
 // For input that does not come from this machine, sealed.go refuses every key that names a file. merged.go prints the
 // files as one equivalent file. machine.go has what differs on macOS and Windows.
@@ -30,7 +27,7 @@
 // the deployed values that an unset variable would empty. variables.go lists the variables without a default.
 //
 // To add a key, decide in keys.go how it is handled, add a file with its golden result to testdata/corpus, and add a
-// row to docs/reference/compose.md. A new habit of Compose also needs cmd/internal/stack/habits.go, and its name in
+// row to docs/reference/compose.md. A new habit of Compose also needs its behavior in habits.go, and its name in
 // state/project.go. Tests check the manual's table of keys, and load the examples of its pages on sites.
 //
 //	UPDATE=1 go test ./cmd/compose -run Corpus

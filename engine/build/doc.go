@@ -15,12 +15,5 @@
 //
 // Secrets stay in memory, and their values are masked in the output of commands.
 //
-//	builder.go  the queue of builds, and the bounds of the cache
-//	request.go  the options of a request, and the parts of its body
-//	job.go      one build: base images, stages, the result
-//	step.go     the key and the layer of a step
-//	stack.go    a deployer's build: its tags, its cache and its base images
-//	outer.go    building for Docker or Podman: base images come from that engine, and the result goes there
-//	runner.go   what RUN needs of a runtime
-//	output.go   progress, and the output of commands
+// Start with job.go, which is one build. stack.go limits a deployer's build, and outer.go builds for Docker or Podman.
 package build

@@ -11,11 +11,5 @@
 // within the container's root, and mounts go to descriptors. The launcher and the shim are executed from a read-only
 // mount, because a container can make a new process execute itself, and so gets hold of its file (CVE-2019-5736).
 //
-//	launcher.go   Config, and both sides of the launcher's start
-//	rootfs.go     the file system; mount.go: a mount, and its place
-//	hooks.go      the programs with which CDI devices prepare that file system
-//	fork.go       further processes in a container
-//	process.go    a process' directory, streams, limits and program; steps.go: its user, capabilities and filters
-//	init.go       the first process of `docker run --init`
-//	check.go      whether a machine allows all that
+// Start with launcher.go, which has Config and both sides of the launcher's start.
 package native

@@ -11,16 +11,6 @@
 // The sandbox that owns a task's network runs within its shim. That starts the task's shim, passes the sandbox on to
 // it, and ends. So a running task has one process beside it.
 //
-//	protocol.go   the files of a container's directory, and the messages
-//	client.go     the engine's side; paused.go: pauses that the engine has not made
-//	start.go      starting a shim, its lock, and cancelling a start
-//	sandbox.go    a sandbox's container; takeover.go: how it moves to the shim of its task
-//	main.go       the container's life: start, wait, exit code; panic.go: why gVisor has failed
-//	prepare.go    what is set up before the start; rootfs.go: root file systems for runtimes in the machine's kernel
-//	process.go    starting processes, under the supervisor if there is one; finding those of a container
-//	stop.go       pausing them with signals
-//	server.go     requests; exec.go: other processes in the container
-//	limits.go     what a container may use; memory.go: how much memory it uses; idle.go: whether it runs
-//	streams.go    the container's input and output; copies.go: copying a process's output
-//	output.go     the log, its rotation, and who else reads the output
+// Start with protocol.go, which has the files of a container's directory and the messages, and main.go, which has the
+// container's life. client.go is the engine's side.
 package shim

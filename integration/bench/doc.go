@@ -4,18 +4,14 @@
 // that is installed. Then it measures them in turn, in a single run. The ratios matter, because the machine is the same
 // for all.
 //
-//	main.go      flags, and the hidden commands that run inside namespaces
-//	setup.go     what is started before the measurements
-//	metrics.go   what is measured, what it is compared with, and the goals
-//	run.go       the order of a run, and the machine's description
-//	lines.go     the emulated links, and how several are measured side by side
-//	matrix.go    streams and copies on all links, direct and relayed
-//	line         delay, loss and a limited rate between two hosts
-//	harness      namespaces, processes, rounds, calibration
-//	loads        the traffic
-//	peers        the programs to compare with
-//	subject      the swarm, its tasks and its memory
-//	report       statistics, table, JSON, charts
+// Start with metrics.go, which says what is measured, what it is compared with, and the goals. The subpackages:
+//
+//	line     delay, loss and a limited rate between two hosts
+//	harness  namespaces, processes, rounds, calibration
+//	loads    the traffic
+//	peers    the programs to compare with
+//	subject  the swarm, its tasks and its memory
+//	report   statistics, table, JSON, charts
 //
 // Flags go into BENCH. -list names the rows, and -only measures those that match a regular expression. -before measures
 // another binary in turn with this one, which shows whether a change makes anything slower:

@@ -5,11 +5,7 @@
 // It sees no packets. netstack asks a task's Filter about each connection and DNS query, and ends the connections that
 // a changed list forbids.
 //
-//	firewall.go  what counts as public on this node; local_routes.go finds what else leads to its machine
-//	filter.go    the decisions for one task
-//	machine.go   the ports of the machine; machine_record.go reports who has asked for them
-//	learned.go   the addresses that a task has learned; learned_file.go stores them for the next agent
-//	refusals.go  the record of refusals; queries.go keeps out the names that nobody meant
+// Start with filter.go, which has the decisions for one task.
 //
 // All methods are safe for concurrent use. The package has no goroutine and no timer.
 package firewall

@@ -20,15 +20,5 @@
 // executed without any privilege, so that neither memory nor threads of the setup remain. The built-in engine needs
 // neither stage where it has namespaces: the shim beside the task hosts a Server.
 //
-//	spec.go                                          what the node wants
-//	setup.go, tun.go, veth.go, offload.go, dns.go    the setup
-//	resolv.go                                        the name servers of a container that the sandbox joins
-//	pairs.go, pairs_dns.go, pairs_task.go            socket pairs in place of a namespace, and their other end
-//	task_sockets.go                                  the node's own sockets in the namespace
-//	keep.go, capabilities.go                         the second stage, and dropping privileges
-//	hosted.go                                        a sandbox within another program's process
-//	server.go, sockets.go, traffic.go, connect.go    serving requests
-//	protocol.go, client.go, handover.go              the messages, and the node's side
-//
-// DESIGN.md has the protocol and the reasons.
+// Start with spec.go, which says what the node wants, and setup.go. DESIGN.md has the protocol and the reasons.
 package sandbox

@@ -6,5 +6,6 @@
 // label is in state/secret_env.go. The container's environment names the files. Containers outlive upgrades of their
 // node, and keep the binary that they started with: a later version must be able to call this one.
 //
-// Package early starts Main before the rest of the binary is initialized, so this package imports next to nothing.
+// cmd/meshswarm/early/secretenv starts Main before the rest of the binary is initialized, so this package imports next
+// to nothing.
 package secretenv

@@ -15,12 +15,7 @@
 // A text without an entry is one of Swarm's fixed words, or was stored before there were tables. For the latter,
 // FromText derives its reason, and no other function reads the words of such a message.
 //
-//	reason.go    the codes
-//	message.go   builds messages; errors.go carries them in errors
-//	table.go     stores them; objects.go reads them from the API's objects
-//	header.go    sends them with an HTTP response
-//	words.go     Swarm's fixed words
-//	old.go       FromText
+// reason.go has the codes, and message.go builds messages.
 //
 // Shown turns a Message into what a viewer sees. All types are immutable values.
 package reason

@@ -2,11 +2,7 @@
 // bundle all pass through it, so a new field or label is hidden from all of them until it is listed here. A message
 // needs no entry: its writer marks the private parts (state/reason).
 //
-//	answers.go   the fields of each kind of object
-//	labels.go    the labels
-//	text.go      what is left of a message; reasons.go finds its marks
-//	list.go      applies a list to JSON, and copy.go to a Go value
-//	log.go       applies them to a node's log
+// Start with answers.go, which lists the fields of each kind of object.
 //
 // List only names, numbers, states and times: nothing that a user may fill with a password, and nothing that a task
 // prints. TestNoValueLeaves in integration/trust plants a secret in each key of a Compose file.

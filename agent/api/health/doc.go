@@ -5,12 +5,4 @@
 // also work with the filtered objects that viewers get. To add one, write it in the file of its topic, and call it from
 // problem.go. The dashboard and notifications get their texts through the allowlist (public.go): list the fields that a
 // new check reads in agent/api/allowlist.
-//
-//	nodes     nodes.go, shortage.go (disk and memory), overload.go, boot.go, damaged.go, overlaps.go
-//	services  services.go, runs.go (jobs and hooks), options.go, figures.go (refused clients, failing sites)
-//	images    images.go, running_images.go
-//	volumes   copies.go (replication), volumes.go, data.go
-//	recovery  restored.go (what a swarm from a backup does not know)
-//	sites     site_failures.go, certificates.go, records.go, web_keys.go, web_ports.go
-//	webhooks  webhooks.go
 package health

@@ -5,15 +5,7 @@
 //
 // Starting a database is left to Config.Start, which the leader passes to a node (agent/backup/scratch).
 //
-//	rehearsal.go  the run, and the swarm's state
-//	arrival.go    waiting for data that is on its way to the store
-//	gaps.go       what the backups lack, and whether it belongs in them
-//	images.go     the images that a backup names
-//	volumes.go    a set of volumes
-//	database.go   which databases a set has, and what a node needs to start one
-//	mounts.go     which snapshots have a database's volumes and paths
-//	files.go      where in them its files are
-//	start.go      sending them to a node, and the outcome
+// Start with rehearsal.go, which has the steps of a run.
 package verify
 
 import (

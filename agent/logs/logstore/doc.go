@@ -9,7 +9,5 @@
 //
 // Any goroutine may append and search. Run deletes what has become too old.
 //
-//	store.go     the list of segments       segment.go   the format of a file
-//	append.go    writing                    budget.go    what is deleted, and when nothing is written
-//	view.go      a search                   scan.go      reading one segment; tail.go: where the last lines begin
+// Start with store.go. segment.go has the format of a file, and view.go a search.
 package logstore

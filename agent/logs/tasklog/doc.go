@@ -12,6 +12,5 @@
 //
 // Run copies one log at a time. Searches and BeforeRemoval run in their callers' goroutines.
 //
-//	collector.go   when logs are copied     container.go   which containers have a log, and their label
-//	search.go      existing and new lines   read.go        continuing a log at a position; frames.go: its lines
+// Start with collector.go, which decides when logs are copied.
 package tasklog

@@ -5,32 +5,14 @@
 // its spec first. The files that list objects also convert them to Docker's types, and so determine what the docker
 // command shows.
 //
-//	services          services.go, service_update.go, service_status.go; service_ports.go and service_placement.go
-//	                  check a spec against the swarm; service_reasons.go: who gets the label with reason codes
-//	tasks             tasks.go, task_view.go; one_off.go: meshswarm run; runs.go: scheduled jobs; logs.go, log_*.go
-//	stacks            deploys.go: the history and the queue; deploy_runner.go carries deploys out, on stack_view.go;
-//	                  deploys_parts.go: large ones; deploys_hand.go: changes beside them; deploys_audit.go: their
-//	                  entries in the audit log; dry_run.go; stack_volumes.go, discards.go: their volumes
-//	protection        service_protection.go keeps the labels that Docker's clients leave out by accident
-//	egress lists      egress.go checks them; egress_refusals.go asks the nodes what they have refused
-//	nodes, the swarm  nodes.go, swarm.go, ca.go; users.go, users_update.go; backups.go; webhooks.go
-//	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go
-//	secrets, configs  secrets.go, configs.go; content.go: what they share, including rotation
-//	volumes           node_volumes.go, cluster_volumes.go; volume_sets.go: moves, failovers, snapshots;
-//	                  volume_notes.go: warnings; service_data.go refuses updates that would hide data
-//	sites             service_sites.go, site_front.go and dns.go check them; web_list.go lists them with their
-//	                  certificates
-//	deployers         scope.go limits what they see, and scope_guard.go what they change; scope_images.go;
-//	                  confinement.go: the nodes and memory of their stacks
-//	shared            lookup.go finds objects by ID or name; errors.go has Docker's texts
+// Files begin with the name of their object, such as service or network. Start with services.go. The less obvious ones:
 //
-// Its subpackages:
-//
-//	validate  fills in the defaults of specs, and checks them
-//	scope     decides what a deployer sees and may deploy
-//	apierr    makes errors with an HTTP status
-//	notify    posts the swarm's problems to webhooks
-//	backups   keeps off-site backups of the swarm
+//	deploys.go             the history and the queue of a stack's deploys; deploy_runner.go carries them out
+//	service_protection.go  keeps the labels that Docker's clients leave out by accident
+//	service_data.go        refuses updates that would hide data
+//	scope.go               limits what deployers see, and scope_guard.go what they change
+//	one_off.go, runs.go    `meshswarm run`; scheduled jobs
+//	content.go             what secrets and configs share
 //
 // Job slots are numbered from 1, like those of services. Only a task list with Docker's hidden _up-to-date filter
 // numbers them from 0, because the docker command's job display relies on that.

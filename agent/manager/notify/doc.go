@@ -11,10 +11,7 @@
 // A manager without a leader cannot store anything in the swarm. It reports that one problem in the same way, and
 // records its report in a file.
 //
-//	notifier.go  the loop that checks, sends and stores
-//	ledger.go    when a problem is due: grace period, grouping, limits; no IO
-//	message.go   the body for each type of webhook
-//	post.go      the request, and errors that omit the address
+// Start with notifier.go. ledger.go decides when a problem is due, without IO.
 //
 // A new type of webhook needs its name and check in state/webhook.go, its body in message.go, and its known
 // refusals in post.go. The types are also listed in the help of --type (cmd/internal/notify/notify.go) and for the

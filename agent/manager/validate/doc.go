@@ -2,12 +2,8 @@
 // also rejects settings that could never work, or would silently have no effect. A request for a feature that meshswarm
 // lacks gets the status 501 with the feature's name, never a false success.
 //
-//	defaults            defaults.go. Clients fill in a few themselves (cmd/internal/service/options.go, cmd/compose)
-//	services            service.go; container.go, kernel.go, mode.go, placement.go and update.go check its parts
-//	meshswarm.* labels  labels.go; sites.go, copies.go, schedule.go (also hooks), secret_env.go
-//	secrets, configs    content.go: names, sizes and references; the limits are in state/content.go
-//	the swarm's level   features.go
-//	networks, volumes   network.go; volume.go: cluster volumes
+// Start with service.go. defaults.go has the defaults, of which clients fill in a few themselves
+// (cmd/internal/service/options.go, cmd/compose), and features.go says what needs a newer level of the swarm.
 //
 // Features for which Docker's spec has no field, such as sites, schedules, hooks and replication, are service labels
 // that begin with "meshswarm.", so that the docker command can set them. Unknown labels with that prefix are refused.

@@ -45,7 +45,7 @@ const (
 	notableDrop = 32 << 20
 )
 
-// Images knows which images the swarm needs (image.Exchange).
+// Images knows which images the swarm needs (imagecopy.Exchange).
 type Images interface {
 	Collect(ctx context.Context, tight bool, now time.Time) error
 	Unneeded(ctx context.Context) (fetched, others []image.Summary, _ error)

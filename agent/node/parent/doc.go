@@ -13,8 +13,8 @@
 //  4. The parent renames the new program to the installed one, and executes it, staying the parent of the same agents.
 //     The old agent ends when its connections have.
 //
-// Main runs before most of the program is initialized (package early), in one goroutine on the main thread: the kernel
-// kills a child when the thread that started it ends. One more goroutine for each agent reads its messages.
+// Main runs before most of the program is initialized (cmd/meshswarm/early), in one goroutine on the main thread: the
+// kernel kills a child when the thread that started it ends. One more goroutine for each agent reads its messages.
 //
 // agent/takeover.go decides when a new agent is healthy. For the new agent to inherit a listener, open it through
 // handover.Sockets. To pass on state, add it to the type release in agent/handover.go, or to netstack.Handover for the

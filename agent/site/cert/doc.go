@@ -1,4 +1,4 @@
-// Package cert gets, renews and distributes the certificates of sites. Package web serves the sites.
+// Package cert gets, renews and distributes the certificates of sites. Package site serves the sites.
 //
 // On the leader, a Leader keeps a state.Certificate for each host name with HTTPS. It has one of three sources:
 //

@@ -8,9 +8,7 @@
 // On the leader, a Keeper points the hosts with the option dns at the entry nodes that can serve them. It has one
 // goroutine, and asks the provider only when the nodes or the hosts have changed, after a problem, and at checkEvery.
 //
-//	entries.go  which addresses a host should have: entry nodes, their grace after a failure, their hold after it
-//	plan.go     which records belong to the swarm, and the next safe step for one host; no IO
-//	update.go   the requests for all hosts of a zone
+// entries.go decides which addresses a host should have, and plan.go the next safe step for its records.
 //
 // Ownership is in the zone, as TXT records with the swarm's ID, so it outlives a leader and a restore.
 //

@@ -1,12 +1,7 @@
 // Package csi provides cluster volumes: storage that a CSI plugin creates, attaches to nodes and mounts there. Other
 // packages use only Node: as executor.ClusterVolumes for the node's tasks, and as manager.ClusterVolumes on the leader.
 //
-//	controller.go, controller_step.go  the leader's control loop: creates volumes, attaches them to the nodes whose
-//	                                   tasks use them, and detaches them again
-//	node.go, node_mounted.go           the node's part: mounts volumes before a task starts, and unmounts them
-//	plugin.go, plugin_node.go          a plugin behind its unix socket: one connection for each call, with limits for
-//	                                   time and sizes
-//	finder.go                          where plugins are: sockets in a directory, and the engine's managed plugins
+// Start with controller.go, the leader's control loop, and node.go, which mounts volumes before a task starts.
 //
 // The leader decides by the tasks in the store: a volume belongs on a node while a task there uses it and has not
 // ended. Each step is recorded before it is taken, and CSI's calls may be repeated, so the next leader continues where

@@ -8,15 +8,6 @@
 //
 // The methods of Disk may be called concurrently. Run removes what a crash has left.
 //
-//	disk.go       the type, its directory, the clean-up
-//	process.go    a copier's container, and requests to it
-//	capture.go    passes, and the budget of the pause
-//	spool.go      the passes that wait until the pause is over; replaced.go: their blocks that need not be stored
-//	writers.go    the containers that write to volumes, and their pauses
-//	wal.go        a copier that keeps running, for PostgreSQL's WAL
-//	incoming.go   incomplete volumes
-//	paths.go      paths of the machine in the place of volumes; path_owners.go: who owns their files;
-//	              path_sizes.go: whether they fit; path_restore.go: restoring them
-//	move.go       both ends of a move
-//	archive.go    the routes of `volume export` and `volume import`
+// Start with capture.go, which has the passes and the budget of the pause. paths.go puts paths of the machine in the
+// place of volumes, and archive.go serves `volume export` and `volume import`.
 package disk

@@ -60,7 +60,7 @@ type Config struct {
 	// Images copies images from other nodes. Optional: without it, images are only pulled.
 	Images Images
 	// Pulling is called before a pull. The function that it returns is called with the image's ID after a successful
-	// pull (image.Exchange.Fetching). Optional.
+	// pull (imagecopy.Exchange.Fetching). Optional.
 	Pulling func(ctx context.Context, name string) (arrived func(id string))
 	// Answered is told whether the engine answers: with nil, or with the error. It must not block. Optional.
 	Answered func(err error)

@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
-// How the node reads the files of a project, which package checkout describes.
+// How the node reads the files of a project, which package projectfiles describes.
 
 // ProjectFiles writes the files of a project's secret as a tar archive. Unless wanted is nil, it writes only the
 // entries whose names that accepts. The error wraps fs.ErrNotExist if no node has the image with the files.

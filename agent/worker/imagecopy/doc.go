@@ -46,21 +46,6 @@
 // (agent/worker/executor/image_fetch.go). A failed pull ends the task, and sched/backoff.go decides when the next task
 // tries again.
 //
-//	exchange.go      the node's part in the exchange
-//	lookup.go        images of an engine
-//	find.go          which image a name means in the swarm; describe.go: that answer for deploys and builds
-//	copy.go          finding sources; source.go: one transfer from a source; repack.go: a whole archive
-//	contents.go      the verified list of an image's layers; receive_layers.go: downloading the missing ones
-//	staging.go       layers on the disk; claims.go: who works on which; assemble.go: the archive for the engine
-//	own_layers.go    the layers that the engine has; opened.go: reading them
-//	incomplete.go    images that the engine can run, but cannot save whole
-//	push.go          reading only the upper layers from Docker; loopback_registry.go: what receives them
-//	serve.go         answering other nodes; serve_layers.go: with single layers
-//	prefetch.go      copying an update's image to all of its nodes at once
-//	second_node.go   keeping images that no registry has on two nodes
-//	offsite.go       images for backups; offsite_fetch.go: from backups, if no node has them
-//	logins.go        images that need a login: a manager's pull, and noticing when the login has expired
-//	fetched.go       the record of what this node has fetched; collect.go: removing what no service needs
-//	unneeded.go      what an admin's pruning may remove
-//	messages.go      an engine's progress messages
+// Start with exchange.go. copy.go is the receiving side, serve.go the sending one, and find.go says which image a name
+// means. agent/node/imageupkeep decides which images a node needs.
 package imagecopy

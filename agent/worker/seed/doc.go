@@ -8,13 +8,6 @@
 //
 // This package calls no engine; agent/worker/executor does that, and locks a volume while it works on its versions.
 //
-//	files.go     the list of a seed's files, which package checkout defines
-//	changes.go   what tasks have changed
-//	update.go    merging a seed into a volume; write.go: replacing one entry atomically
-//	contents.go  what a merge has to know of a volume
-//	stamp.go     how a seed's files are recognized in a volume that comes without a record
-//	helper.go    the process that does so, with the rights of the containers' root
-//	versions.go    which version a task gets, and what becomes of the others
-//	store.go     the node's records
-//	marker.go    single files, on engines that cannot mount a part of a volume
+// Start with versions.go, which decides which version a task gets, and update.go, which merges a seed into a volume.
+// Package projectfiles defines the list of a seed's files.
 package seed

@@ -4,8 +4,5 @@
 // It sends nothing to UDP ports. WireGuard does not answer strangers, so an open port and a filtered one look the same.
 // Only the nodes can test that port, and `doctor network` shows their result.
 //
-//	swarm.go    which ports a node needs
-//	address.go  the address at which this computer reaches a node
-//	connect.go  the attempts, which run concurrently
-//	explain.go  the findings
+// Start with swarm.go, which says which ports a node needs. The attempts run concurrently.
 package reach

@@ -7,10 +7,6 @@
 //
 // Not here: files, images and containers (engine/build).
 //
-//	plan.go       the types of a plan; FROM, and what a name stands for
-//	parse.go      the text, its stages, ONBUILD's triggers
-//	variables.go  ARG, ENV and their expansion
-//	config.go     the instructions that change the configuration
-//	steps.go      the instructions that change files: RUN, COPY, ADD, WORKDIR
-//	import.go     the instructions of `image import --change`
+// Start with plan.go, which has the types of a plan. config.go has the instructions that change the configuration, and
+// steps.go those that change files.
 package dockerfile

@@ -11,8 +11,5 @@
 //
 // A Context may be read concurrently after Ignore. Nothing here has a goroutine.
 //
-//	file.go      trees, and paths in them
-//	context.go   reading archives; download.go: the URLs of ADD
-//	source.go    what a source selects, and its digest
-//	copy.go      merging that into the image, and writing the layer
+// Start with file.go, which has the trees, and copy.go.
 package layer

@@ -15,12 +15,5 @@
 //
 // lisafs calls the methods from many goroutines.
 //
-//	gofer.go      the process and its mounts
-//	filter.go     its seccomp filter
-//	extension.go  the same server in gVisor's own gofer process
-//	file.go       finding and describing files
-//	change.go     owners, modes, sizes, times and attributes
-//	directory.go  making, renaming and removing files
-//	open.go       open files
-//	socket.go     Unix sockets
+// Start with gofer.go, which has the process and its mounts, and file.go.
 package gofer

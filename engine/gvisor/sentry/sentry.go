@@ -1,5 +1,6 @@
 // Package sentry runs gVisor's sentry, the kernel that a container's programs see, and has what gVisor's other
-// processes share with it. It is apart from them because it imports less, and so can start sooner (package early).
+// processes share with it. It is apart from them because it imports less, and so can start sooner
+// (cmd/meshswarm/early).
 package sentry
 
 import (

@@ -3,11 +3,6 @@
 // sockets. All of it reaches the node through the sandbox's socket pairs (netstack/sandbox).
 //
 // After Attach it runs under the sentry's seccomp filter, which allows no new socket or file.
-//
-//	tasknet.go   the setup, and the end
-//	link.go      a device
-//	watch.go     when each incoming connection has last sent and received
-//	dns.go       queries on their way to the node
 package tasknet
 
 import (

@@ -20,9 +20,5 @@
 // Each process that the shim starts has a thread that traces it and its descendants. Tracers share only the count of
 // processes, and their users.
 //
-//	calls.go         the filter, and the answers
-//	credentials.go   the IDs of a thread, and Linux's rules for them
-//	owners.go        the programs that check the owners of files, and what they are shown
-//	tracer.go        following processes; ptrace*.go: the kernel's side of that
-//	supervisor.go    what the tracers of a container share; users.go: the users of each other's processes
+// Start with calls.go, which has the filter and the answers, and tracer.go.
 package supervisor

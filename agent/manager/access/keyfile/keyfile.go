@@ -3,11 +3,6 @@
 // asks no swarm: the answer is the same for an admin and for a deployer, and is of no help in guessing a passphrase.
 //
 // It guards against accidents. A key in an archive, or in an encoding that the manual does not use, is not found.
-//
-//	text.go        tokens and other keys within a text
-//	passphrase.go  the passphrase of backups, which may have no form of its own
-//	git.go         the keys that a repository's .git has
-//	context.go     leaving keys out of the archive with a build's context
 package keyfile
 
 import (

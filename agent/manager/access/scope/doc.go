@@ -1,13 +1,8 @@
 // Package scope decides what a deployer sees and may deploy. A deployer is a user who is limited to the stacks and
 // domains of a state.Scope.
 //
-//	view.go     the part of the store that a deployer sees
-//	checker.go  the checks of a service's spec, and what leads out of a stack
-//	fields.go   a decision for each field of that spec; state.Labels has one for each label
-//	objects.go  new networks, secrets and configs
-//	shared.go   the networks, secrets, configs and ports that a service uses; sites.go: its sites
-//	volumes.go  its volumes; owners.go: who owns the names under which nodes keep data
-//	mounters.go who mounts a volume that is to be removed; confinement.go: the nodes and memory of a stack's tasks
+// view.go has the part of the store that a deployer sees, and checker.go the checks of a service's spec. fields.go has
+// a decision for each field of that spec, and state.Labels one for each label.
 //
 // A spec is broken down into uses, the things that it asks for, such as a capability, a port or a network. A use is
 // free, or needs an admin. A deployer may keep a use that needs an admin for as long as the stack has it: a privilege
