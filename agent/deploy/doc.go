@@ -5,7 +5,8 @@
 //	the view      swarm.go
 //	the plan      plan.go orders the steps; hooks.go finds what precedes the hooks; handover.go moves routes between
 //	              services; diff.go compares specs
-//	the run       queue.go decides which deploy of a stack runs; step.go makes its steps; await.go has the conditions
+//	the run       queue.go decides which deploy of a stack runs; step.go makes its steps; await.go has the conditions;
+//	              overtake.go makes later steps while one waits
 //	the outcome   judge.go judges one service by its tasks (tasks.go) and sites (sites.go); verify.go judges the
 //	              deploy; last_lines.go chooses what to show of a failed task's log
 //	undoing       undo.go, with guards.go and data.go for what it must not take back; files.go for shared files

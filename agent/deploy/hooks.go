@@ -84,7 +84,7 @@ func (p *planner) supports(s *listed, migrating []*listed) bool {
 	}
 	sharesImage := slices.ContainsFunc(migrating, func(h *listed) bool { return h.repository() == s.repository() })
 	isApplication := s.Built || sharesImage
-	isMentioned := slices.ContainsFunc(migrating, func(h *listed) bool { return p.mentions(h, s) })
+	isMentioned := slices.ContainsFunc(migrating, func(h *listed) bool { return mentions(h.spec, s.spec, p.d.Stack) })
 	if isApplication && !isMentioned {
 		return false
 	}
@@ -97,10 +97,10 @@ func (p *planner) supports(s *listed, migrating []*listed) bool {
 var hostName = regexp.MustCompile(`[\w.-]+`)
 
 // mentions reports whether the variables or hooks of a service contain a name of another service, as in PGHOST=db.
-func (p *planner) mentions(s, other *listed) bool {
-	names := append(hostName.FindAllString(other.spec.Labels[state.LabelAliases], -1), other.Name,
-		strings.TrimPrefix(other.Name, p.d.Stack+"_"))
-	texts := append([]string{s.spec.Labels[state.LabelPreStart]}, s.spec.TaskTemplate.ContainerSpec.Env...)
+func mentions(s, other *swarm.ServiceSpec, stack string) bool {
+	names := append(hostName.FindAllString(other.Labels[state.LabelAliases], -1), other.Name,
+		strings.TrimPrefix(other.Name, stack+"_"))
+	texts := append([]string{s.Labels[state.LabelPreStart]}, s.TaskTemplate.ContainerSpec.Env...)
 	return slices.ContainsFunc(hostName.FindAllString(strings.Join(texts, " "), -1),
 		func(word string) bool { return slices.Contains(names, word) })
 }

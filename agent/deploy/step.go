@@ -154,7 +154,13 @@ func (r *run) advance() {
 			r.settlesSites = true
 			r.dirty = true
 		}
-		if r.needsView(step) || !r.await(step) {
+		if r.needsView(step) {
+			return
+		}
+		if !r.await(step) {
+			if r.Phase == state.PhaseRunning {
+				r.overtake()
+			}
 			return
 		}
 		if done := r.make(step); !done {
