@@ -59,8 +59,9 @@ func damagedImages(store *imageStore) (all []damage) {
 		if len(image.RepoTags) > 0 {
 			name = image.RepoTags[0]
 		}
-		text := fmt.Sprintf("has a damaged image %q: pull or load it again on that node, and then replace its tasks "+
-			"with `meshswarm service update --force`. The node's log says what has changed", name)
+		text := fmt.Sprintf("has a damaged image %q: repair it with `meshswarm image pull` or `image load` on that "+
+			"node, and then replace its tasks with `meshswarm service update --force`. The node's log says what has "+
+			"changed", name)
 		all = append(all, damage{file: key, text: text})
 	}
 	return all

@@ -137,6 +137,9 @@ func (s *registrySettings) AuthenticateToRegistry(
 	return "Login Succeeded", "", nil
 }
 
+// verifyHeader is how `image pull --verify` asks for a check of the image: Docker's client cannot add a parameter.
+const verifyHeader = "Meshswarm-Verify"
+
 func (r imageRoutes) pull(ctx context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
 	name, tag := req.Form.Get("fromImage"), req.Form.Get("tag")
 	if name == "" {
@@ -167,6 +170,7 @@ func (r imageRoutes) pull(ctx context.Context, w http.ResponseWriter, req *http.
 		return err
 	}
 	o.Auth = login(req)
+	o.Verify = req.Header.Get(verifyHeader) != ""
 	progress, end := messages(w)
 	if _, err = r.images.Pull(ctx, reference.TagNameOnly(ref), o, progress); err == nil {
 		name = reference.FamiliarString(reference.TagNameOnly(ref))

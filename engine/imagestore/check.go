@@ -1,7 +1,6 @@
 package imagestore
 
 import (
-	"archive/tar"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -51,23 +51,36 @@ func Damaged(s *Store) (list []Image) {
 // RunChecks checks all images of a store from time to time, until ctx ends. Damaged reports the results.
 func RunChecks(ctx context.Context, s *Store) error {
 	for pause := firstCheck; ctxtime.Sleep(ctx, pause) == nil; pause = checkEvery {
-		for _, image := range s.List() {
-			began := time.Now()
-			s.checkByID(ctx, image.ID)
-			if ctxtime.Sleep(ctx, time.Since(began)) != nil { // tasks need the disk, too
-				return nil
-			}
-		}
+		s.checkAll(ctx, ctxtime.Sleep)
 	}
 	return nil
 }
 
+// checkAll checks the images that List returns. After each, it rests for as long as that check has taken, because tasks
+// need the disk, too.
+func (s *Store) checkAll(ctx context.Context, rest func(context.Context, time.Duration) error) {
+	s.mu.Lock()
+	entries := slices.DeleteFunc(slices.Collect(maps.Values(s.images)), (*entry).hidden)
+	s.mu.Unlock()
+
+	r := newRound(entries)
+	for _, e := range entries {
+		began := time.Now()
+		s.checkByID(ctx, e.ID, r)
+		r.done(e)
+
+		if rest(ctx, time.Since(began)) != nil {
+			return
+		}
+	}
+}
+
 // checkByID checks an image, unless it has been removed.
-func (s *Store) checkByID(ctx context.Context, id digest.Digest) {
+func (s *Store) checkByID(ctx context.Context, id digest.Digest, r round) {
 	o := s.begin()
 	defer o.end()
 	if e := o.listed(id); e != nil {
-		s.check(ctx, e)
+		s.check(ctx, e, r)
 	}
 }
 
@@ -91,8 +104,9 @@ func (o *operation) listed(id digest.Digest) *entry {
 
 // check reads an image, and records the result. It returns nil if the image is intact, or if ctx has ended. The caller
 // holds the files.
-func (s *Store) check(ctx context.Context, e *entry) *damage {
-	found := s.findDamage(ctx, e)
+func (s *Store) check(ctx context.Context, e *entry, r round) *damage {
+	stamp := s.stamp(e)
+	found := s.findDamage(ctx, e, r)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -102,11 +116,14 @@ func (s *Store) check(ctx context.Context, e *entry) *damage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e.damaged = found != nil
+	if found == nil {
+		e.intactStamp = stamp
+	}
 	return found
 }
 
 // findDamage compares an image's layers with their digests, and its root file system with the layers.
-func (s *Store) findDamage(ctx context.Context, e *entry) *damage {
+func (s *Store) findDamage(ctx context.Context, e *entry, r round) *damage {
 	found := &damage{}
 	m, err := s.manifest(e.Manifest)
 	if err == nil {
@@ -119,22 +136,34 @@ func (s *Store) findDamage(ctx context.Context, e *entry) *damage {
 		found.cause = err
 		return found
 	}
-	// In this tree, a file has its checksum in place of its first block.
-	want := newTree(nil)
-	want.data = func(_ *tar.Header, r io.Reader) (uint32, error) { return checksum(r) }
+
+	paths := s.layerPaths(e, m)
 	hasRoot := exists(e.root)
-	for i := range e.Layers {
-		err := s.checkLayer(ctx, e, m, i, func(r io.Reader) error {
-			if !hasRoot || found.cause != nil {
+	want, first := r.resume(e, paths)
+	for i := first; i < len(paths); i++ {
+		needsFiles := hasRoot && found.cause == nil
+		if r.intact[paths[i]] && !needsFiles {
+			continue
+		}
+
+		err := s.checkLayer(ctx, e, m, i, func(layer io.Reader) error {
+			if !needsFiles {
 				return nil
 			}
-			return want.apply(ctx, r)
+			return want.apply(ctx, layer)
 		})
 		if err != nil {
 			found.layers = append(found.layers, i)
 			found.cause = cmp.Or(found.cause, fmt.Errorf("layer %d of %d: %w", i+1, len(e.Layers), err))
+			continue
+		}
+
+		r.markIntact(paths[i])
+		if needsFiles {
+			r.keepBase(e, i, want)
 		}
 	}
+
 	if found.cause == nil && hasRoot {
 		found.cause = checkRoot(ctx, e.root, want)
 	}
@@ -223,9 +252,9 @@ func compareFiles(ctx context.Context, f *os.File, name string, want, have *inod
 // checkLayersOf returns an error for the first of some images that has a damaged layer. The caller holds the files.
 func (s *Store) checkLayersOf(ctx context.Context, entries []*entry) error {
 	for _, e := range entries {
-		if found := s.check(ctx, e); found != nil && len(found.layers) > 0 {
-			return fmt.Errorf("the image %s is damaged on the node's disk (%w): pull or load it again to repair it",
-				short(e.ID), found.cause)
+		if found := s.check(ctx, e, round{}); found != nil && len(found.layers) > 0 {
+			return fmt.Errorf("the image %s is damaged on the node's disk (%w): repair it with `meshswarm image "+
+				"pull` or `image load` on that node", short(e.ID), found.cause)
 		}
 	}
 	return nil

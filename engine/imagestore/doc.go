@@ -35,7 +35,7 @@
 //
 // Digests are compared when a blob arrives, when its content is unpacked, when it is saved, and for manifests and
 // configurations each time that the store is opened. A whole image is checked in the background (RunChecks), and when a
-// pull or a load brings it again, which repairs it. The start of a container checks nothing.
+// pull or a load brings it again and its files look changed, which repairs it. The start of a container checks nothing.
 //
 // Not here: which images a node should have (agent/worker/executor), copies from other nodes (agent/worker/imagecopy),
 // containers (engine).
@@ -50,7 +50,7 @@
 //	checkpoint.go the lower layers in a root file system; recycle.go: the next version of the image begins with them
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
 //	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root
-//	check.go      finding damage; repair.go: replacing what is damaged
+//	check.go      finding damage; check_round.go: in all images; suspect.go: its signs; repair.go: replacing it
 //	files.go      reading an image's files; unpack.go: copying them to a directory
 //	steps.go      the steps of builds; stage.go: their files; append.go: their root file systems
 //	              steps_base.go: base images that are in the cache alone; steps_space.go: its size, and pruning

@@ -54,6 +54,8 @@ type PullOptions struct {
 	Mirrors []string
 	// Proxy has the HTTP proxies through which registries are reached. Nil: those of the environment.
 	Proxy *httpproxy.Config
+	// Verify reads the store's copy of the image, even if nothing suggests that it is damaged.
+	Verify bool
 }
 
 // configured reads the configuration that a manifest names, and returns an entry with the paths that follow from its

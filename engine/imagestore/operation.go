@@ -187,6 +187,9 @@ func (o *operation) put(r io.Reader) (ocispec.Descriptor, error) {
 	d := ocispec.Descriptor{Digest: sum.Digest(), Size: n}
 	path := o.s.blob(d.Digest)
 	o.hold(path)
+	if old, err := os.Stat(path); err == nil { // the images with this blob do not become suspect
+		_ = os.Chtimes(f.Name(), time.Time{}, old.ModTime())
+	}
 	if err := f.Sync(); err != nil {
 		return d, err
 	}

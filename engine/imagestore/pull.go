@@ -85,7 +85,8 @@ func (s *Store) pullAs(
 	}
 	before, _ := s.Get(ref.String())
 	fetch := func(d ocispec.Descriptor) error { return op.receive(ctx, d, &job{}) }
-	if err := op.repair(ctx, arrival{manifest: manifest, m: m, fetch: fetch, progress: progress}); err != nil {
+	brought := arrival{manifest: manifest, m: m, fetch: fetch, progress: progress, verify: o.Verify}
+	if err := op.repair(ctx, brought); err != nil {
 		return Image{}, fmt.Errorf("pull %s: %w", reference.FamiliarString(ref), err)
 	}
 	e := op.existing(m.Config.Digest)
@@ -275,11 +276,14 @@ func (s *Store) commit(e *entry, names []reference.Named, change func(*entry)) (
 			return Image{}, err
 		}
 	}
+	stamp := s.stamp(e)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	had := s.images[e.ID]
 	if had != nil {
 		e = had
+	} else {
+		e.intactStamp = stamp
 	}
 	s.images[e.ID] = e
 	change(e)

@@ -29,15 +29,17 @@ type arrival struct {
 	// fetch puts an intact blob into the store, in place of a damaged one.
 	fetch    func(ocispec.Descriptor) error
 	progress Progress
+	// verify is PullOptions.Verify.
+	verify bool
 }
 
-// repair checks the store's copy of an image that arrives, if there is one, and replaces what is damaged.
+// repair checks the store's copy of an image that arrives, if that is suspect, and replaces what is damaged.
 func (o *operation) repair(ctx context.Context, a arrival) error {
 	s, e := o.s, o.listed(a.m.Config.Digest)
-	if e == nil {
+	if e == nil || (!a.verify && !s.isSuspect(e)) {
 		return nil
 	}
-	found := s.check(ctx, e)
+	found := s.check(ctx, e, round{})
 	if found == nil {
 		return context.Cause(ctx)
 	}
@@ -47,7 +49,7 @@ func (o *operation) repair(ctx context.Context, a arrival) error {
 	}
 	a.progress.status("", "Repaired. Running tasks keep the old files until you replace them: service update --force")
 	for _, other := range Damaged(s) { // they may have had the same layers
-		s.checkByID(ctx, other.ID)
+		s.checkByID(ctx, other.ID, round{})
 	}
 	return nil
 }
@@ -87,7 +89,7 @@ func (o *operation) replaceDamaged(ctx context.Context, e *entry, a arrival, dam
 	if err != nil {
 		return err
 	}
-	if found := s.check(ctx, repaired); found != nil {
+	if found := s.check(ctx, repaired, round{}); found != nil {
 		return fmt.Errorf("it is damaged again (%w): check the node's disk", found.cause)
 	}
 	return context.Cause(ctx)

@@ -99,7 +99,7 @@ func TestRepair(t *testing.T) {
 				s := openIn(t, dir, sharing)
 				loaded(t, s, image, "kept:1")
 				want := describedRoot(t, runnableForm(t, s, image))
-				s.checkByID(t.Context(), id)
+				s.checkByID(t.Context(), id, round{})
 				if len(Damaged(s)) > 0 {
 					t.Fatal("an intact image counts as damaged")
 				}
@@ -107,10 +107,10 @@ func TestRepair(t *testing.T) {
 					t.Fatal(err)
 				}
 				err := s.Save(t.Context(), io.Discard, []string{"kept:1"})
-				if refused := strings.Contains(errText(err), "pull or load it again"); refused == c.canSave {
+				if refused := strings.Contains(errText(err), "`meshswarm image pull`"); refused == c.canSave {
 					t.Errorf("save: %v", err)
 				}
-				s.checkByID(t.Context(), id)
+				s.checkByID(t.Context(), id, round{})
 				if len(Damaged(s)) != 1 {
 					t.Fatal("the damage is not noticed")
 				}

@@ -62,7 +62,7 @@ func checkImage(t *testing.T, s *Store, image builtImage, layers ...[]file) {
 	if diff := cmp.Diff(listed(t, f.Name()), listed(t, rootOf(t, s, image.id()))); diff != "" {
 		t.Errorf("%.2000s", diff)
 	}
-	if found := s.check(t.Context(), s.images[image.id()]); found != nil {
+	if found := s.check(t.Context(), s.images[image.id()], round{}); found != nil {
 		t.Error(found.cause)
 	}
 }

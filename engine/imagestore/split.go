@@ -130,8 +130,8 @@ func readCompressed(path string, read func(*bufio.Reader) error) error {
 func readPieces(dir string) (pieces []piece, err error) {
 	err = readCompressed(filepath.Join(dir, piecesFile), func(r *bufio.Reader) error {
 		for {
-			var p piece
-			if _, err := fmt.Fscanf(r, pieceFormat, &p.before, &p.size, &p.path); err != nil {
+			p, err := readPiece(r)
+			if err != nil {
 				return fmt.Errorf("read the list of files in %s: %w", dir, noEOF(err))
 			}
 			pieces = append(pieces, p)
@@ -141,6 +141,25 @@ func readPieces(dir string) (pieces []piece, err error) {
 		}
 	})
 	return pieces, err
+}
+
+// readPiece reads a line of pieceFormat. With fmt.Fscanf, that would take longer than looking at the file itself.
+func readPiece(r *bufio.Reader) (p piece, err error) {
+	line, err := r.ReadString('\n')
+	if err != nil {
+		return p, err
+	}
+	before, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+	size, path, _ := strings.Cut(rest, " ")
+
+	if p.before, err = strconv.ParseInt(before, 10, 64); err != nil {
+		return p, err
+	}
+	if p.size, err = strconv.ParseInt(size, 10, 64); err != nil {
+		return p, err
+	}
+	p.path, err = strconv.Unquote(path)
+	return p, err
 }
 
 // joined calls use with the archive of an unpacked layer. open returns the content of a file.

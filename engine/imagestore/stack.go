@@ -43,9 +43,7 @@ func (s *Store) newStack(e *entry) *stack {
 
 // clone returns a stack that finish does not change.
 func (b *stack) clone() *stack {
-	t := *b.tree
-	t.root = t.root.snapshot()
-	return &stack{s: b.s, tree: &t, layers: b.layers}
+	return &stack{s: b.s, tree: b.tree.clone(), layers: b.layers}
 }
 
 // step makes one file or directory in a layer's directory.

@@ -84,6 +84,9 @@ type entry struct {
 	top   string
 	// damaged is the result of the last check. Store.mu guards it.
 	damaged bool
+	// intactStamp is Store.stamp from when the image arrived or was last found intact. It is not stored, so an image
+	// with such files is suspect after a restart until it has been checked. Store.mu guards it.
+	intactStamp string
 	// rootAsked is when the path of the root file system may last have been given out. Store.mu guards it.
 	rootAsked time.Time
 	cached

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/docker/go-units"
@@ -83,6 +84,14 @@ func newTree(out *erofsWriter) *tree {
 		out:  out, limit: maxSize, memory: newBudget(), capabilities: map[*inode]string{},
 		data: func(h *tar.Header, r io.Reader) (uint32, error) { return out.data(r, uint64(h.Size)) },
 	}
+}
+
+// clone returns a tree with the same files, which later layers of this one do not change.
+func (t *tree) clone() *tree {
+	c := *t
+	c.root = t.root.snapshot()
+	c.files = slices.Clip(t.files)
+	return &c
 }
 
 // apply adds the next layer.

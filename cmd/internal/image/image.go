@@ -6,6 +6,7 @@ package image
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -98,7 +99,7 @@ func inspectCommand(p *command.Program) *cli.Command {
 }
 
 func pullCommand(p *command.Program) *cli.Command {
-	var quiet bool
+	var quiet, verify bool
 	var platform string
 	return &cli.Command{
 		Name: "pull", Usage: "Pull an image to the node", ArgsUsage: "NAME[:TAG|@DIGEST]",
@@ -106,10 +107,16 @@ func pullCommand(p *command.Program) *cli.Command {
 		Flags: []cli.Flag{
 			flags.String(&platform, "platform", "Platform of the image (os/architecture)"),
 			flags.Bool(&quiet, "quiet,q", "Print no progress"),
+			flags.Bool(&verify, "verify", "Read all layers that the node has of it, and replace damaged ones"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {
 				return err
+			}
+			if verify {
+				if err := askToVerify(c.Context, node); err != nil {
+					return err
+				}
 			}
 			name := c.Args().First()
 			auth, err := RegistryAuth(name)
@@ -123,6 +130,18 @@ func pullCommand(p *command.Program) *cli.Command {
 			return showProgress(p, body, quiet)
 		}),
 	}
+}
+
+// askToVerify makes the pulls of a client check the node's copy of an image, which only the built-in engine can do.
+func askToVerify(ctx context.Context, node *client.Client) error {
+	engine, err := node.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if engine.ID != builtinID {
+		return errors.New("--verify needs the built-in engine: on this node, remove the image and pull it again")
+	}
+	return client.WithHTTPHeaders(map[string]string{"Meshswarm-Verify": "true"})(node)
 }
 
 func pushCommand(p *command.Program) *cli.Command {
