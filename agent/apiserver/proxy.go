@@ -31,6 +31,10 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 	if err := translate.request(r, path); err != nil {
 		return err
 	}
+	compresses := wantsZstdArchive(r, path)
+	if compresses {
+		r.Header.Del("Accept-Encoding")
+	}
 	var failed error
 	p := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
@@ -48,6 +52,9 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 		ModifyResponse: func(resp *http.Response) error {
 			if id := copyTarget(r.Method, path); id != "" && resp.StatusCode == http.StatusOK {
 				failed = e.syncCopy(ctx, version, id)
+			}
+			if compresses && resp.StatusCode == http.StatusOK {
+				compressArchive(resp)
 			}
 			markMissing(resp, path)
 			return errors.Join(failed, ownHeaders(resp), translate.response(resp, path))

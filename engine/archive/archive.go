@@ -261,8 +261,16 @@ func read(name string, exclude []string, out io.Writer) error {
 		return err
 	}
 	defer r.Close()
-	_, err = io.Copy(out, r)
-	return err
+
+	// The archive comes through a pipe, in which two goroutines take turns for each header and file. That is cheap only
+	// if they share a thread, and this goroutine may be locked to its own.
+	runtime.GOMAXPROCS(1)
+	copied := make(chan error)
+	go func() {
+		_, err := io.Copy(out, r)
+		copied <- err
+	}()
+	return <-copied
 }
 
 // write unpacks an uncompressed archive. For a compressed one, package archive would run the container's own xz or
@@ -282,8 +290,12 @@ func (r Request) write(name string, in io.Reader, o *archive.TarOptions, ids use
 	} else if ids.Lacks(math.MaxInt32, math.MaxInt32) {
 		fitted, w := io.Pipe()
 		defer fitted.Close()
-		go func() { w.CloseWithError(fitOwners(ids, in, w)) }()
-		return archive.UntarUncompressed(fitted, dir, o)
+		go func() { // without the buffers, each header and file would wake the thread that enter has locked
+			out := bufio.NewWriterSize(w, bufferSize)
+			err := fitOwners(ids, in, out)
+			w.CloseWithError(errors.Join(err, out.Flush()))
+		}()
+		return archive.UntarUncompressed(bufio.NewReaderSize(fitted, bufferSize), dir, o)
 	}
 	return archive.UntarUncompressed(in, dir, o)
 }

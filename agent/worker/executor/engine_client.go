@@ -111,8 +111,9 @@ func (ec *engineClient) renegotiate(ctx context.Context) {
 func withoutKeepAlives(api *client.Client) *http.Client {
 	dial := api.Dialer()
 	return &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		DisableKeepAlives:  true,
+		DisableCompression: true, // an engine would gzip the files of containers
+		DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
 	}}
 }
 

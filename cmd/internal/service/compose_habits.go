@@ -20,8 +20,8 @@ import (
 )
 
 // This file interprets names as users of Compose type them: a stack's name, or a service's name without its stack.
-// Commands that only read accept such a name. Commands that change something say what to type instead. The hints for
-// unknown commands and flags are in package command.
+// Commands that read, or that work inside a task, accept such a name. Commands that change a service say what to type
+// instead. The hints for unknown commands and flags are in package command.
 
 // noSuchServiceError is the error for a name that no service has.
 type noSuchServiceError struct{ text string }
@@ -103,14 +103,29 @@ func findService(ctx context.Context, node *client.Client, name string) (swarm.S
 // service.
 func takeServices(ctx context.Context, p *command.Program, node *client.Client, name string) []string {
 	names, stack := servicesMeant(ctx, node, name)
-	switch {
-	case stack:
-		return names
-	case len(names) != 1:
+	if !stack && noteOnlyService(p, name, names) == "" {
 		return nil
 	}
-	fmt.Fprintf(p.Err, "note: there is no service %s: this is %s\n", name, names[0])
 	return names
+}
+
+// takeService is takeServices for a command that needs one service. It returns "" for the name of a stack.
+func takeService(ctx context.Context, p *command.Program, node *client.Client, name string) string {
+	names, stack := servicesMeant(ctx, node, name)
+	if stack {
+		return ""
+	}
+	return noteOnlyService(p, name, names)
+}
+
+// noteOnlyService returns the service that a name stands for, and tells the user. It returns "" unless there is exactly
+// one.
+func noteOnlyService(p *command.Program, name string, meant []string) string {
+	if len(meant) != 1 {
+		return ""
+	}
+	fmt.Fprintf(p.Err, "note: there is no service %s: this is %s\n", name, meant[0])
+	return meant[0]
 }
 
 // logsMeant prints the logs of what a name stands for: one service after the other, or with --follow all at once.

@@ -86,7 +86,7 @@ type copier struct {
 func (c *copier) run(
 	ctx context.Context, node *client.Client, name string, transfer func(context.Context) error,
 ) error {
-	tasks, err := runningTasks(ctx, node, name)
+	tasks, name, err := findTasks(ctx, c.p, node, name)
 	if _, isIdle := errors.AsType[notRunningError](err); isIdle {
 		return c.inVolumes(ctx, node, name, transfer)
 	} else if err != nil {
@@ -220,7 +220,7 @@ func (c *copier) upload(ctx context.Context, from, to string) error {
 		defer renamed.Close()
 		content = renamed
 	}
-	err = c.engine.CopyToContainer(ctx, taskContainer, dir, content,
+	err = c.engine.CopyToContainer(ctx, taskContainer, dir, fullReads{content},
 		container.CopyToContainerOptions{CopyUIDGID: c.owners})
 	if refused, is := errors.AsType[lostError](err); is {
 		return refused
@@ -229,6 +229,18 @@ func (c *copier) upload(ctx context.Context, from, to string) error {
 		return fmt.Errorf("%s has no directory %s", c.task, dir)
 	}
 	return err
+}
+
+// fullReads fills each buffer. Otherwise each header and small file of an archive would travel by itself.
+type fullReads struct{ from io.Reader }
+
+func (f fullReads) Read(b []byte) (n int, err error) {
+	for n < len(b) && err == nil {
+		var more int
+		more, err = f.from.Read(b[n:])
+		n += more
+	}
+	return n, err
 }
 
 // localSource describes a path on this machine. On Windows, package archive puts \\?\ before a path, which works only

@@ -64,3 +64,35 @@ func TestCopyOfNothingFails(t *testing.T) {
 		t.Errorf("an empty file: %v", err)
 	}
 }
+
+func TestCopyIsCompressedOnlyBetweenMachines(t *testing.T) {
+	t.Chdir(t.TempDir()) // the path of a socket must be short
+	for _, c := range []struct{ network, address, want string }{
+		{"unix", "socket", ""}, {"tcp", "127.0.0.1:0", "zstd,gzip"},
+	} {
+		listener, err := net.Listen(c.network, c.address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		asked := make(chan string, 1)
+		node := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if filepath.Base(r.URL.Path) == "archive" {
+				asked <- r.Header.Get("Accept-Encoding")
+			}
+		})}
+		go func() { _ = node.Serve(listener) }()
+		defer node.Close()
+
+		engine, err := TaskEngine(&command.Program{Host: c.network + "://" + listener.Addr().String()}, "t1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _, err = engine.CopyFromContainer(t.Context(), taskContainer, "/") // the answer is no archive
+		if len(asked) == 0 {
+			t.Fatalf("%s: the node was not asked: %v", c.network, err)
+		}
+		if got := <-asked; got != c.want {
+			t.Errorf("%s: the copy accepts the encodings %q, want %q", c.network, got, c.want)
+		}
+	}
+}

@@ -71,7 +71,7 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 			if spec.Entrypoint, err = shlex.Split(entrypoint); err != nil {
 				return fmt.Errorf("--entrypoint: %w", err)
 			}
-			s, err := findRunnable(c.Context, node, profiles, c.Args().First(), noDeps)
+			s, err := findRunnable(c.Context, p, node, profiles, c.Args().First(), noDeps)
 			if err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
 // Profiles gives `run` the services of a Compose project's inactive profiles.
@@ -33,7 +34,7 @@ type Temporary struct {
 
 // findRunnable returns the service for `run`. Remove is nil if it is a deployed one. A name in the project wins over
 // the beginning of an ID.
-func findRunnable(ctx context.Context, node *client.Client, profiles Profiles, name string,
+func findRunnable(ctx context.Context, p *command.Program, node *client.Client, profiles Profiles, name string,
 	noDeps bool) (*Temporary, error) {
 	s, _, lookUpErr := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
 	isMissing := errdefs.IsNotFound(lookUpErr)
@@ -49,6 +50,11 @@ func findRunnable(ctx context.Context, node *client.Client, profiles Profiles, n
 	}
 	if !isMissing {
 		return &Temporary{Service: s}, lookUpErr
+	}
+
+	if meant := takeService(ctx, p, node, name); meant != "" {
+		s, err := findService(ctx, node, meant)
+		return &Temporary{Service: s}, err
 	}
 
 	missing := fmt.Errorf("no such service: %s; to run an image, use `meshswarm service create IMAGE`", name)

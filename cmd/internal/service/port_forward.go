@@ -29,8 +29,8 @@ func portForwardCommand(p *command.Program) *cli.Command {
 			"On Linux, a loopback address\nserves only your own account.",
 		Flags: []cli.Flag{flags.String(&address, "address", "Local address to listen on")},
 		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
-			name := c.Args().First()
-			if _, err := runningTasks(c.Context, node, name); err != nil {
+			_, name, err := findTasks(c.Context, p, node, c.Args().First())
+			if err != nil {
 				return err
 			}
 			g, ctx := errgroup.WithContext(c.Context)
@@ -48,7 +48,7 @@ func portForwardCommand(p *command.Program) *cli.Command {
 				fmt.Fprintf(p.Out, "%s -> %s port %d\n", ln.Addr(), name, port)
 				g.Go(func() error { return forwardAll(ctx, p, node, ln, name, port) })
 			}
-			err := g.Wait()
+			err = g.Wait()
 			if c.Context.Err() != nil {
 				return nil
 			}

@@ -93,7 +93,8 @@ func TestNamesWinOverIDPrefixes(t *testing.T) {
 
 	for name, want := range map[string]string{"p": "temporary", "pq": other.ID} {
 		const noDeps = false
-		if s, err := findRunnable(t.Context(), node, profileP{}, name, noDeps); err != nil || s.ID != want {
+		s, err := findRunnable(t.Context(), &command.Program{}, node, profileP{}, name, noDeps)
+		if err != nil || s.ID != want {
 			t.Errorf("run %s: got %+v and %v, want the service %s", name, s, err, want)
 		}
 	}

@@ -43,11 +43,13 @@ func statsCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			live := !noStream && output.IsTerminal(p.Out)
+			name := c.Args().First()
 			for {
-				tasks, err := runningTasks(c.Context, node, c.Args().First())
+				tasks, found, err := findTasks(c.Context, p, node, name)
 				if err != nil {
 					return err
 				}
+				name = found
 				rows, err := taskStats(c.Context, p, tasks)
 				if err != nil {
 					return err

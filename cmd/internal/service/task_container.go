@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
+	"github.com/klauspost/compress/gzhttp"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/api"
@@ -45,6 +47,27 @@ func findReplicas(ctx context.Context, node *client.Client, name string) (_ swar
 // notRunningError is the error of runningTasks for a service that has no running task of that name.
 type notRunningError struct{ error }
 
+// findTasks is runningTasks for a name that the user has typed, which may be a service's name in its Compose file. It
+// also returns the name by which runningTasks finds them.
+func findTasks(
+	ctx context.Context, p *command.Program, node *client.Client, typed string,
+) (_ []runningTask, name string, _ error) {
+	tasks, err := runningTasks(ctx, node, typed)
+	if _, isUnknown := errors.AsType[*noSuchServiceError](err); !isUnknown {
+		return tasks, typed, err
+	}
+
+	service, _, _ := strings.Cut(typed, ".")
+	meant := takeService(ctx, p, node, service)
+	if meant == "" {
+		return nil, typed, err
+	}
+
+	name = meant + strings.TrimPrefix(typed, service)
+	tasks, err = runningTasks(ctx, node, name)
+	return tasks, name, err
+}
+
 // runningTasks finds the running tasks of a name, sorted by slot: all tasks of a service ("web"), one of them ("web.2",
 // or "web.NODE" for a global service), or a task by its ID.
 func runningTasks(ctx context.Context, node *client.Client, name string) ([]runningTask, error) {
@@ -53,7 +76,7 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 		task, _, err := node.TaskInspectWithRaw(ctx, name)
 		if errdefs.IsNotFound(err) {
 			return nil, suggestService(ctx, node, strings.TrimSuffix(name, "."+place),
-				fmt.Errorf("no such service or task: %s", name))
+				&noSuchServiceError{"no such service or task: " + name})
 		}
 		return []runningTask{{task.ID, task.ID}}, err
 	}
@@ -109,14 +132,22 @@ func TaskEngine(p *command.Program, taskID string) (*client.Client, error) {
 	}
 	dial := node.Dialer()
 	transport := &http.Transport{ // the client's own would take the node for the proxy of HTTP_PROXY
-		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
-		IdleConnTimeout: 30 * time.Second,
+		DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		IdleConnTimeout:    30 * time.Second,
+		DisableCompression: true,
+		ReadBufferSize:     64 << 10,
 	}
-	return client.NewClientWithOpts(
-		client.WithHost(api.New(node).TaskEngine(taskID)),
-		client.WithHTTPClient(&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}),
+	web := &http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}
+	engine, err := client.NewClientWithOpts(
+		client.WithHost(api.New(node).TaskEngine(taskID)), client.WithHTTPClient(web),
 		client.WithAPIVersionNegotiation(), client.WithUserAgent("meshswarm/"+command.Version),
 	)
+
+	// Compression pays only between machines. The client must find its dialer before the transport is wrapped.
+	if !strings.HasPrefix(p.Address(), "unix://") {
+		web.Transport = gzhttp.Transport(web.Transport)
+	}
+	return engine, err
 }
 
 // maxTaskRequests is how many tasks are queried at once.

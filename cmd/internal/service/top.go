@@ -26,7 +26,7 @@ func topCommand(p *command.Program) *cli.Command {
 			if err := command.ExactArgs(c, 1); err != nil {
 				return err
 			}
-			tasks, err := runningTasks(c.Context, node, c.Args().First())
+			tasks, _, err := findTasks(c.Context, p, node, c.Args().First())
 			if err != nil {
 				return err
 			}
