@@ -73,7 +73,9 @@ type DeployProgress struct {
 type ServiceProgress struct {
 	Name  string `json:"Name"`
 	Ready bool   `json:"Ready,omitempty"`
-	Text  string `json:"Text"`
+	// Serves is set if all its tasks run, even if the deploy still watches them.
+	Serves bool   `json:"Serves,omitempty"`
+	Text   string `json:"Text"`
 }
 
 // FailedDeploy is the last deploy of a stack, if it has failed and no service has been changed since.

@@ -221,7 +221,9 @@ func Progress(d *state.Deploy, sw *Swarm, from int) api.DeployProgress {
 			v := r.judge(s)
 			v.ready = v.ready || d.Outcome == state.DeploySucceeded
 			v.detail = cmp.Or(r.outage(s, v), v.detail)
-			p.Services = append(p.Services, api.ServiceProgress{Name: l.Name, Ready: v.ready, Text: v.text(s)})
+			serves := v.failure == nil && v.running > 0 && v.running >= v.wanted
+			p.Services = append(p.Services,
+				api.ServiceProgress{Name: l.Name, Ready: v.ready, Serves: serves, Text: v.text(s)})
 		}
 	}
 	return p

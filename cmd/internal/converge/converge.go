@@ -41,6 +41,8 @@ type Options struct {
 	// one.
 	Moves          []state.Move
 	PreviousUpdate *swarm.UpdateStatus
+	// Serving, unless it is nil, is called once when all tasks run, and may add lines to the display.
+	Serving func(output.Display)
 }
 
 // Wait shows the progress of a service's tasks. It returns when all of them have run for the monitoring period,
@@ -352,7 +354,7 @@ func (w *Watch) stable(s *snapshot) bool {
 	if w.convergedAt.IsZero() {
 		w.convergedAt = time.Now()
 	}
-	left := monitor(s) - time.Since(w.convergedAt)
+	left := monitor(s) - time.Since(w.convergedAt) - w.ranBefore(s)
 	isMonitored := w.updated && !s.hasFailures() // by the update itself
 	switch {
 	case !working && (isMonitored || left <= 0):
@@ -360,6 +362,10 @@ func (w *Watch) stable(s *snapshot) bool {
 		return true
 	case left > 0:
 		w.show.Set("verify", fmt.Sprintf("Waiting %d seconds to verify that tasks are stable...", left/time.Second+1))
+		if w.Serving != nil {
+			w.Serving(w.show)
+			w.Serving = nil
+		}
 	}
 	return false
 }

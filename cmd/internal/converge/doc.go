@@ -1,6 +1,6 @@
 // Package converge waits until a service's tasks run, or until its update or job has ended, and shows the progress
-// (progress.go). job.go and hook.go handle jobs and pre_start hooks. It serves the commands that change one service,
-// with the rules by which agent/deploy judges a stack.
+// (progress.go). job.go and hook.go handle jobs and pre_start hooks, and settled.go changes that start no task. It
+// serves the commands that change one service, with the rules by which agent/deploy judges a stack.
 //
 // It differs from the docker command in three ways:
 //

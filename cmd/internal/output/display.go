@@ -110,6 +110,22 @@ type LiveDisplay struct {
 	out   io.Writer
 	size  func() (width, height int)
 	drawn int
+	// footer has the lines below the named ones.
+	footer []string
+}
+
+// SetFooter shows a text below the lines. It reports false, and shows nothing, if the terminal has no room for it.
+func (d *LiveDisplay) SetFooter(text string) bool {
+	width, height := d.size()
+	footer := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	isTooWide := slices.ContainsFunc(footer, func(line string) bool { return len(line) >= width })
+	if isTooWide || len(footer) > height/2 {
+		return false
+	}
+
+	d.footer = footer
+	d.changed = append(d.changed, "")
+	return true
 }
 
 // Flush implements Display.
@@ -124,13 +140,16 @@ func (d *LiveDisplay) Flush() {
 		fmt.Fprintf(&frame, "\x1b[%dA", d.drawn)
 	}
 	shown := d.Order
-	if len(shown) >= height {
-		shown = shown[:height-1]
+	if room := max(height-1-len(d.footer), 0); len(shown) > room {
+		shown = shown[:room]
 	}
 	for _, name := range shown {
 		fmt.Fprintf(&frame, "\r%s\x1b[K\n", Ellipsis(Printable(labelled(name, d.text[name])), width-1))
 	}
-	d.drawn = len(shown)
+	for _, line := range d.footer {
+		fmt.Fprintf(&frame, "\r%s\x1b[K\n", Printable(line))
+	}
+	d.drawn = len(shown) + len(d.footer)
 	io.WriteString(d.out, frame.String())
 }
 

@@ -44,3 +44,22 @@ func TestShellWord(t *testing.T) {
 		}
 	}
 }
+
+func TestFooter(t *testing.T) {
+	var out bytes.Buffer
+	live := &LiveDisplay{lines: newLines(), out: &out, size: func() (int, int) { return 9, 3 }}
+	live.Set("a", "1")
+	if live.SetFooter("far too long\n") {
+		t.Error("SetFooter accepts a line that it would have to cut")
+	}
+
+	live.SetFooter("at url\n")
+	live.Flush()
+	live.Set("a", "2")
+	live.Close()
+
+	want := "\ra: 1\x1b[K\n\rat url\x1b[K\n" + "\x1b[2A\ra: 2\x1b[K\n\rat url\x1b[K\n"
+	if out.String() != want {
+		t.Errorf("the display has written %q, want %q", out.String(), want)
+	}
+}

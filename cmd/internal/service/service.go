@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
@@ -158,13 +159,17 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 // finish waits for a service that was created or updated, and says where its new sites are.
 func (o *serviceOptions) finish(ctx context.Context, p *command.Program, node *client.Client, id string,
 	spec swarm.ServiceSpec) error {
+	spec.Name = cmp.Or(spec.Name, "The service")
+	sitesAreDue := !o.quiet && o.web.Len() > 0
 	if !o.detach {
-		if err := converge.Wait(ctx, p, node, id, converge.Options{Quiet: o.quiet, OwnSpec: true}); err != nil {
+		serving := func(show output.Display) { sitesAreDue = sitesAreDue && !ShowSites(ctx, show, node, spec) }
+		what := converge.Options{Quiet: o.quiet, OwnSpec: true, Serving: serving}
+		if err := converge.Wait(ctx, p, node, id, what); err != nil {
 			return err
 		}
 	}
-	if !o.quiet && o.web.Len() > 0 {
-		spec.Name = cmp.Or(spec.Name, "The service")
+
+	if sitesAreDue {
 		PrintSites(ctx, p.Err, node, spec)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/siteguard"
@@ -232,6 +233,19 @@ func PrintSites(ctx context.Context, w io.Writer, node *client.Client, specs ...
 			}
 		}
 	}
+}
+
+// ShowSites adds what PrintSites prints to the display of a command that still watches its tasks, and reports whether
+// it has done so. It does so only on a terminal, because scripts find the addresses at the end of the output.
+func ShowSites(ctx context.Context, show output.Display, node *client.Client, specs ...swarm.ServiceSpec) bool {
+	live, isLive := show.(*output.LiveDisplay)
+	if !isLive {
+		return false
+	}
+
+	var sites strings.Builder
+	PrintSites(ctx, &sites, node, specs...)
+	return sites.Len() > 0 && live.SetFooter(sites.String())
 }
 
 // Sites returns the service's sites, for the template of `service inspect --pretty`.

@@ -70,6 +70,8 @@ type follower struct {
 	shown   map[string]bool
 	// log chooses the lines without a terminal.
 	log progressLog
+	// sitesTried is set once the sites serve, and sitesShown if the display has their addresses.
+	sitesTried, sitesShown bool
 }
 
 // follow prints the progress of a deploy from its first state on, for as long as the options say, and returns its
@@ -121,6 +123,7 @@ func (plan *stackPlan) follow(ctx context.Context, first api.DeployProgress, pro
 			}
 			heard = time.Now()
 			f.show(p)
+			f.showSites(watch)
 		}
 	}
 	return f.finish(ctx)
@@ -223,7 +226,7 @@ func (f *follower) finish(ctx context.Context) error {
 	isUnchanged := p.Outcome == state.DeploySucceeded && !f.changesServices()
 	if isUnchanged && f.isBrief {
 		f.printUpToDate(ctx)
-	} else {
+	} else if !f.sitesShown {
 		f.printSites(ctx, f.p.Out)
 	}
 	f.removeVersionsWithKeys(ctx)

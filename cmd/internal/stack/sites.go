@@ -132,9 +132,34 @@ func siteLosses(before, after []sitespec.Site) (losses []loss) {
 
 // printSites prints the addresses of the stack's sites.
 func (plan *stackPlan) printSites(ctx context.Context, w io.Writer) {
-	var specs []swarm.ServiceSpec
+	service.PrintSites(ctx, w, plan.node, plan.specsWithSites()...)
+}
+
+// specsWithSites returns the specs of the services in the files that have sites.
+func (plan *stackPlan) specsWithSites() (specs []swarm.ServiceSpec) {
 	for _, s := range plan.wanted[:len(plan.stack.Services)] {
-		specs = append(specs, s.Spec)
+		if s.Spec.Labels[state.LabelWeb] != "" {
+			specs = append(specs, s.Spec)
+		}
 	}
-	service.PrintSites(ctx, w, plan.node, specs...)
+	return specs
+}
+
+// showSites shows the addresses of the stack's sites as soon as their tasks serve, while the deploy goes on.
+func (f *follower) showSites(ctx context.Context) {
+	if f.sitesTried || f.display == nil || f.last.Outcome != "" || !f.changesServices() {
+		return
+	}
+
+	specs := f.specsWithSites()
+	for _, spec := range specs {
+		serves := func(s api.ServiceProgress) bool { return s.Name == spec.Name && (s.Serves || s.Ready) }
+		if !slices.ContainsFunc(f.last.Services, serves) {
+			return
+		}
+	}
+
+	f.sitesTried = true
+	f.sitesShown = service.ShowSites(ctx, f.display, f.node, specs...)
+	f.display.Flush()
 }

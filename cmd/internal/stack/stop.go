@@ -173,7 +173,8 @@ func (w *switching) watch(ctx context.Context, verb string,
 	display := output.NewDisplay(w.p.Out, w.quiet)
 	defer display.Close()
 	var left []string
-	for heard := time.Now(); ctxtime.Sleep(ctx, converge.Poll) == nil; {
+	heard := time.Now()
+	for pause := time.Duration(0); ctxtime.Sleep(ctx, pause) == nil; pause = converge.Poll {
 		services, tasks, err := w.read(ctx)
 		if ctx.Err() != nil || converge.Hiccup(err, heard) {
 			continue

@@ -1,0 +1,61 @@
+package converge
+
+import (
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/pointer"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// recentCrash is how long a task that has ended by itself casts doubt on those that run.
+const recentCrash = 10 * time.Minute
+
+// ranBefore returns for how long all running tasks had already run when the service was changed. That time counts
+// towards their monitoring period, so a change that starts no task has nothing to watch. It is 0 while a task is
+// stopping, and after a recent crash.
+//
+// It never asks this machine's clock. A task's start is by its node's clock, which must agree with the leader's.
+func (w *Watch) ranBefore(s *snapshot) time.Duration {
+	if len(w.Moves) > 0 || (!w.Scale && mayActLater(&s.service)) {
+		return 0
+	}
+
+	changed := s.service.UpdatedAt
+	shortest := monitor(s)
+	for _, t := range s.tasks {
+		age := changed.Sub(t.Status.Timestamp)
+		switch {
+		case t.NodeID != "" && !s.nodeUp(t.NodeID):
+		case t.Status.State == swarm.TaskStateShutdown:
+		case Ended(t.Status.State):
+			if age < recentCrash {
+				return 0
+			}
+		case !live(t), t.Status.Timestamp.Before(t.CreatedAt):
+			return 0
+		default:
+			shortest = min(shortest, age)
+		}
+	}
+	return max(shortest, 0)
+}
+
+// mayActLater reports whether the last change of a service may have effects that its present tasks do not show yet: a
+// hook, tasks on further nodes, or a node's warning about a port or a site.
+func mayActLater(s *swarm.Service) bool {
+	old := s.PreviousSpec
+	if old == nil {
+		return true
+	}
+
+	placement := pointer.Value(s.Spec.TaskTemplate.Placement)
+	if s.Spec.Mode.Global != nil && !state.SameJSON(placement, pointer.Value(old.TaskTemplate.Placement)) {
+		return true
+	}
+
+	differs := func(label string) bool { return s.Spec.Labels[label] != old.Labels[label] }
+	samePorts := state.SameJSON(pointer.Value(s.Spec.EndpointSpec).Ports, pointer.Value(old.EndpointSpec).Ports)
+	return differs(state.LabelPreStart) || differs(state.LabelWeb) || !samePorts
+}
