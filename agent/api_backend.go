@@ -97,6 +97,7 @@ func (d *daemon) member() (apiserver.Member, bool) {
 		Rehearse:      m.scratch.Serve,
 		Check:         m.executor.Check,
 		Space:         m.space,
+		Uploads:       m.uploads,
 		Volumes:       socketVolumes{m},
 		ProjectFiles:  m.executor.ProjectFiles,
 		Logs:          m.taskLogs.Search,

@@ -25,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/leave"
 	"github.com/meshswarm/meshswarm/agent/node/orphans"
 	"github.com/meshswarm/meshswarm/agent/node/stats"
+	"github.com/meshswarm/meshswarm/agent/node/uploadcache"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/agent/site/requestlog"
@@ -81,6 +82,7 @@ type membership struct {
 	images         *imagecopy.Exchange
 	imageUpkeep    *imageupkeep.Upkeep
 	space          *diskspace.Keeper
+	uploads        *uploadcache.Cache
 	clusterVolumes *csi.Node
 	executor       *executor.Executor
 	disk           *disk.Disk

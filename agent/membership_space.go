@@ -7,6 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/facts"
+	"github.com/meshswarm/meshswarm/agent/node/uploadcache"
 	"github.com/meshswarm/meshswarm/agent/worker/executor"
 )
 
@@ -30,6 +31,28 @@ func (m *membership) newSpaceKeeper() *diskspace.Keeper {
 		SandboxRepository: executor.SandboxRepository,
 		ShrinkCache:       shrink,
 		CacheDisks:        func() []api.Disk { return facts.DescribeDisks(cacheDir) },
+		SweepUploads:      m.uploads.Sweep,
 		Logger:            s.Logger,
 	})
+}
+
+// newUploadCache constructs the cache of build contexts and project paths.
+func (m *membership) newUploadCache() *uploadcache.Cache {
+	return uploadcache.New(uploadcache.Config{
+		Dir:        m.settings.Path(datadir.Uploads),
+		Seal:       m.seal,
+		Room:       func() int64 { return m.space.Spare() },
+		LacksStack: m.lacksStack,
+		Logger:     m.settings.Logger,
+	})
+}
+
+// lacksStack reports whether the swarm is known to have no stack of a name. Only a running manager knows.
+func (m *membership) lacksStack(name string) bool {
+	cluster, isOpen := m.status.cluster()
+	if !isOpen {
+		return false
+	}
+	_, exists := cluster.Store().View().StackID(name)
+	return !exists
 }

@@ -72,6 +72,7 @@ func (m *membership) buildExecutor() (err error) {
 		return err
 	}
 	m.imageUpkeep = m.newImageUpkeep()
+	m.uploads = m.newUploadCache()
 	m.space = m.newSpaceKeeper()
 	m.ledger = m.newLedger()
 	m.buildVolumes()

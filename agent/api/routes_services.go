@@ -152,6 +152,12 @@ var RouteTagBuild = define(Route{
 	Deployer: DeployerRule{Gets: OwnObjects},
 })
 
+// RouteUploadIndex returns the delta.Index of what the node has of the caller's upload with a stack and a name.
+var RouteUploadIndex = define(Route{
+	Method: http.MethodGet, Path: "/meshswarm/uploads/index", ServedBy: ByNode,
+	Deployer: DeployerRule{Gets: OwnObjects, Params: "stack name"},
+})
+
 // RouteRecordImage is how a manager tells the leader about an image.
 var RouteRecordImage = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/images/record", ServedBy: ByLeader,

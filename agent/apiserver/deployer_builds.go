@@ -160,8 +160,12 @@ func outsideOfStack(name string) error {
 // loadForDeployer loads an image that carries a project's files. The node rewrites the client's archive before the
 // engine sees it, because an archive can give images any name.
 func (s *Server) loadForDeployer(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
+	return s.takingDeltas(s.answerLoad)(ctx, w, r, vars)
+}
+
+func (s *Server) answerLoad(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	defer linger(w, r)() // a client that is still sending must get the refusal
 	if err := s.loadFiles(ctx, r); err != nil {
 		return httputils.WriteJSON(w, httpstatus.FromError(err), &types.ErrorResponse{Message: err.Error()})

@@ -46,7 +46,7 @@ func (s *Server) recordingBuildForDeployer(
 	if r.URL.Query().Has("buildid") && !slices.Equal(r.URL.Query()["buildid"], []string{api.BuildOfDeploy}) {
 		return forAdmins(callerOf(r), "the parameter buildid")
 	}
-	return s.recordingBuild(s.buildForDeployer)(ctx, w, r, vars)
+	return s.takingDeltas(s.recordingBuild(s.buildForDeployer))(ctx, w, r, vars)
 }
 
 // visibleNames returns those of an image's names that a deployer may see.

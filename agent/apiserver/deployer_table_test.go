@@ -35,6 +35,7 @@ var deployerTable = []deployerRow{
 	{"GET /meshswarm/machine", "", 200, "Hostname"},
 	{"GET /meshswarm/access/self", "", 200, `"Stacks":["shop"]`},
 	{"GET /meshswarm/index", "", 204, ""},
+	{"GET /meshswarm/uploads/index?stack=<stack>", "", 503, "in no swarm"}, // this node has no cache
 	{"GET /swarm", "", 200, `"JoinTokens":{"Worker":"","Manager":""}`},
 	{"GET /nodes", "", 200, "node2"},
 	{"GET /nodes/node1", "", 200, "node1"},

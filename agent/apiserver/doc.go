@@ -32,6 +32,7 @@
 //	                     applies the rules of agent/manager/access; audit.go logs changes
 //	deployers            deployer.go applies the rules of api.Route and deployer_routes.go; deployer_swarm.go and
 //	                     deployer_nodes.go have the handlers that differ for them
+//	uploads              uploads.go turns a delta in the body of a build or a load into the whole archive
 //	deployers' images    deployer_builds.go: building and loading; deployer_images.go: what they see and may name
 //
 // # Reaching into a task

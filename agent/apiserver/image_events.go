@@ -119,7 +119,7 @@ func (s *Server) imageHandler(method, path string) httputils.APIFunc {
 	case method != http.MethodPost:
 		return nil
 	case path == "/images/load":
-		return afterSuccess(s.engine.proxy, s.afterLoad)
+		return s.takingDeltas(afterSuccess(s.engine.proxy, s.afterLoad))
 	case path == "/images/create":
 		return afterSuccess(s.engine.proxy, s.afterCreate)
 	case path == "/commit", isOfImage && strings.HasSuffix(name, "/tag"):

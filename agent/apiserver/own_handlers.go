@@ -64,6 +64,7 @@ func (s *Server) ownHandlers() map[*api.Route]httputils.APIFunc {
 		api.RoutePlanBuild:       s.planBuild,
 		api.RouteBaseImages:      s.provideBases,
 		api.RouteTagBuild:        s.tagBuild,
+		api.RouteUploadIndex:     s.uploadIndex,
 		api.RouteTaskGet:         s.proxyTask,
 		api.RouteTaskHead:        s.proxyTask,
 		api.RouteTaskPost:        s.proxyTask,
@@ -112,5 +113,6 @@ func (s *Server) deployerHandlers() map[*api.Route]httputils.APIFunc {
 		api.RoutePlanBuild:       s.planBuild,
 		api.RouteBaseImages:      s.provideBases,
 		api.RouteTagBuild:        s.tagBuild,
+		api.RouteUploadIndex:     s.uploadIndex,
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/delta"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -102,6 +103,8 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /images/known?image=i": func() { _, _ = c.KnownTag(ctx, "i") },
 		"POST /images/bases {}":     func() { _ = c.ProvideBases(ctx, api.Build{}) },
 		"POST /images/i/tag {}":     func() { _, _ = c.TagBuild(ctx, "i", api.Build{}) },
+
+		"GET /uploads/index?name=n&stack=s": func() { _, _ = c.UploadIndex(ctx, delta.Key{Stack: "s", Name: "n"}) },
 
 		"GET /networks/n/resolve?name=db": func() { c.Resolve(ctx, "n", "db") },
 

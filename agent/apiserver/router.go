@@ -181,7 +181,7 @@ func (s *Server) fallback(method, path string) *route {
 	}
 	switch path {
 	case "/build":
-		return unlisted("engine", s.recordingBuild(s.build))
+		return unlisted("engine", s.takingDeltas(s.recordingBuild(s.build)))
 	case "/build/prune":
 		return unlisted("engine", s.pruneBuilds)
 	case "/images/prune":

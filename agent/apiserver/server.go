@@ -32,6 +32,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/diskspace"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
+	"github.com/meshswarm/meshswarm/agent/node/uploadcache"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -118,6 +119,8 @@ type Member struct {
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
 	// Space measures and frees the node's disks.
 	Space *diskspace.Keeper
+	// Uploads has the bases for deltas.
+	Uploads *uploadcache.Cache
 	// Volumes guards the volumes of the node's engine against Docker's routes.
 	Volumes Volumes
 	// ProjectFiles writes the archive that a project's secret stands for (executor.Executor.ProjectFiles).

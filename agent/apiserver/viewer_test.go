@@ -106,7 +106,7 @@ POST /containers/c0ffee/start  POST /containers/c0ffee/restart  GET /distributio
 DELETE /containers/c0ffee
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 GET /meshswarm/managers
-GET /meshswarm/images/known
+GET /meshswarm/images/known  GET /meshswarm/uploads/index
 POST /meshswarm/images/plan  POST /meshswarm/images/bases  POST /meshswarm/images/i/tag  POST /meshswarm/images/record
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
 POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve

@@ -114,6 +114,8 @@ func TestAnyManager(t *testing.T) {
 		l.On(t, 2, "image", "tag", image, "shop:keep")
 	})
 
+	t.Run("an edit is all that is uploaded", func(t *testing.T) { testUploads(t, l, deployer) })
+
 	t.Run("a deployer's builds stay with their cache", func(t *testing.T) {
 		s := newSite(t, l, "preview-1", "build: .", 0)
 		put(t, s.dir, "compose.yaml", "services: {web: {build: ., deploy: {update_config: {monitor: 1ms}}}}")

@@ -28,6 +28,7 @@ const (
 	Programs    = "programs"  // agent/node/binary's
 	Logs        = "logs"      // agent/logs/logstore's
 	Layers      = "layers"    // agent/worker/imagecopy's
+	Uploads     = "uploads"   // agent/node/uploadcache's
 	Node        = "node.json"
 	Assignments = "assignments"
 	HTTPProxy   = "proxy"
@@ -48,7 +49,7 @@ const (
 func Forget(dir string) error {
 	var errs []error
 	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes, Logs,
-		FetchedImages, Layers, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys} {
+		FetchedImages, Layers, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys, Uploads} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}
 	for _, f := range raft.SiblingDirs(filepath.Join(dir, Raft)) {

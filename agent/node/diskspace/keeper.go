@@ -1,9 +1,9 @@
 // Package diskspace keeps room on a node's disks, says what takes it, and frees more when an admin asks.
 //
-// By itself a node gives up only what is its own: the images that agent/worker/imagecopy collects, and the caches of
-// the built-in builders. Docker's build cache also holds the user's builds, and nothing tells them apart, so it comes
-// last, and only on a node where deploys have built. Logs and snapshots keep to their own budgets, and volumes are
-// never touched.
+// By itself a node gives up only what is its own: the images that agent/worker/imagecopy collects, cached uploads, and
+// the caches of the built-in builders. Docker's build cache also holds the user's builds, and nothing tells them apart,
+// so it comes last, and only on a node where deploys have built. Logs and snapshots keep to their own budgets, and
+// volumes are never touched.
 //
 // Run is the only goroutine. Requests run beside it, and take turns with it to remove images.
 //
@@ -15,6 +15,7 @@ package diskspace
 import (
 	"context"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -77,7 +78,9 @@ type Config struct {
 	ShrinkCache func(bytes int64) int64
 	// CacheDisks returns the file system with that cache, or none if there is no cache.
 	CacheDisks func() []api.Disk
-	Logger     *slog.Logger
+	// SweepUploads removes the cached uploads that have expired, and more of them until it has freed so many bytes.
+	SweepUploads func(bytes int64)
+	Logger       *slog.Logger
 }
 
 // Keeper keeps room on a node's disks. Its methods are safe for concurrent use.
@@ -102,6 +105,15 @@ func wanted(d api.Disk) uint64 {
 
 // missing returns how many more bytes should be free on a disk.
 func missing(d api.Disk) int64 { return int64(wanted(d) - min(wanted(d), d.Free)) }
+
+// Spare returns how many bytes a cache may take before a disk is short of space.
+func (k *Keeper) Spare() int64 {
+	spare := int64(math.MaxInt64)
+	for _, d := range k.cfg.Disks() {
+		spare = min(spare, int64(d.Free-min(wanted(d), d.Free)))
+	}
+	return spare
+}
 
 // nearness returns by how many bytes the disks are below twice what should be free. From there on, rounds follow the
 // disks' filling, so that the images' grace periods have passed when the space is needed.
@@ -148,7 +160,10 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // round removes the images whose time has come, and as much of the cache as the disk needs.
 func (k *Keeper) round(ctx context.Context) {
-	k.shrinkCache() // first, because it needs no answer of a manager, and no space for a record
+	// These come first, because they need no answer of a manager, and no space for a record.
+	short, _ := k.shortage()
+	k.cfg.SweepUploads(short)
+	k.shrinkCache()
 	if k.takeTurn(ctx) != nil {
 		return
 	}

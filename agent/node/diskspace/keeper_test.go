@@ -31,7 +31,7 @@ const mib, gib = 1 << 20, 1 << 30
 type machine struct {
 	mu                       sync.Mutex
 	size, free, cache        int64
-	engineCache              int64
+	engineCache, uploads     int64
 	fetched, others          []image.Summary
 	doubt                    error
 	hasBuilt                 bool
@@ -47,6 +47,7 @@ func (m *machine) keeper(t *testing.T) *Keeper {
 	}
 	return New(Config{
 		DataDir: t.TempDir(), Disks: disks, CacheDisks: disks, Images: m, Engine: m, ShrinkCache: m.shrink,
+		SweepUploads:      m.sweepUploads,
 		HasBuilt:          func() bool { return m.hasBuilt },
 		SandboxRepository: "meshswarm/sandbox", Logger: slog.New(slog.DiscardHandler),
 	})
@@ -66,6 +67,14 @@ func (m *machine) shrink(bytes int64) int64 {
 	bytes = min(bytes, m.cache)
 	m.cache, m.free = m.cache-bytes, m.free+bytes
 	return bytes
+}
+
+func (m *machine) sweepUploads(bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	bytes = min(bytes, m.uploads)
+	m.uploads -= bytes
+	m.free += bytes
 }
 
 func (m *machine) Collect(ctx context.Context, tight bool, _ time.Time) error {
@@ -159,6 +168,19 @@ func TestCacheMakesWay(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUploadsGoFirst(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		m := &machine{size: 20 * gib, free: 3*gib - mib, cache: gib, uploads: 3 * mib}
+		k := m.keeper(t)
+		running(t, k)
+		k.MakeRoom(t.Context())
+		if m.uploads != 2*mib || m.cache != gib || k.Spare() != 0 {
+			t.Errorf("uploads have %d bytes, the build cache %d, and %d are spare, want 2 MiB, 1 GiB and none",
+				m.uploads, m.cache, k.Spare())
+		}
+	})
 }
 
 // Docker's cache goes only if deploys have filled it, and the node's own caches are not enough.

@@ -38,6 +38,7 @@ func (k *Keeper) Prune(ctx context.Context, all bool) (out api.Pruned, _ error) 
 			out.Errors = append(out.Errors, fmt.Sprintf("%s: %v", what, err))
 		}
 	}
+	k.cfg.SweepUploads(math.MaxInt64)
 	k.cfg.ShrinkCache(math.MaxInt64) // first, because the next step needs space for its record
 	note("collect images", k.cfg.Images.Collect(ctx, true, time.Now()))
 	_, err := k.removeImages(ctx, func(fetched, others []image.Summary) []image.Summary {

@@ -42,6 +42,7 @@ func (k *Keeper) Usage(ctx context.Context) api.DiskUsage {
 	}
 	u.Images = measure(filepath.Join(k.cfg.DataDir, datadir.Layers))
 	u.BuildCache, _ = sizeOf(filepath.Join(k.cfg.DataDir, datadir.Build)) // layers may have closed directories
+	u.BuildCache += measure(filepath.Join(k.cfg.DataDir, datadir.Uploads))
 
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()

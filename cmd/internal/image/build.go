@@ -18,10 +18,14 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/api/delta"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/upload"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // builtinID is the ID in the info of the built-in engine.
@@ -31,6 +35,8 @@ const builtinID = "meshswarm"
 type Build struct {
 	// ID is the build ID in the request. It may be empty.
 	ID string
+	// Stack and Service name what a deploy builds for. Other builds leave them empty.
+	Stack, Service string
 
 	architecture string // of the engine
 	spec         *compose.Build
@@ -121,7 +127,8 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 	if quiet {
 		out = io.Discard
 	}
-	if err := b.provideBases(ctx, node); err != nil {
+	plan, err := b.prepare(ctx, node)
+	if err != nil {
 		return "", err
 	}
 	if b.clones {
@@ -159,20 +166,48 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 		fmt.Fprintln(p.Err, "note:", output.OneLine(note))
 	}
 	fmt.Fprintf(out, "Sending the context: %s\n", units.HumanSize(float64(c.size)))
-	r, w := io.Pipe()
-	written := make(chan error, 1)
-	go func() {
-		err := c.write(w)
-		written <- err
-		w.CloseWithError(err)
-	}()
-	id, err := sendBuild(ctx, node, r, options, out)
-	r.Close()
-	if local := <-written; local != nil && !errors.Is(local, io.ErrClosedPipe) {
-		return "", local
+
+	var id string
+	archive := delta.Archive{Write: c.write, Private: c.secretsEnd()}
+	refused, unwritten := plan.Send(archive, func(body io.Reader) (err error) {
+		id, err = sendBuild(ctx, node, body, options, out)
+		return err
+	})
+	if unwritten != nil {
+		return "", unwritten
 	}
-	c.noteLineEndings(p.Err, err)
-	return id, cmp.Or(ctx.Err(), err)
+
+	c.noteLineEndings(p.Err, refused)
+	return id, cmp.Or(ctx.Err(), refused)
+}
+
+// prepare has the node get the base images. Meanwhile it asks what the node has of the context, which so costs no time.
+func (b *Build) prepare(ctx context.Context, node *client.Client) (upload.Plan, error) {
+	var providing errgroup.Group
+	providing.Go(func() error { return b.provideBases(ctx, node) })
+
+	var plan upload.Plan
+	switch {
+	case b.context != nil:
+		plan = upload.NewPlan(ctx, node, b.uploadKey(), b.context.size)
+	case b.clones:
+		plan = upload.NewPlan(ctx, node, b.uploadKey(), maxContextBytes)
+	}
+	return plan, providing.Wait()
+}
+
+// uploadKey names the context by what stays the same in another checkout: the service, or else the image's repository.
+func (b *Build) uploadKey() delta.Key {
+	if b.Service != "" {
+		return delta.Key{Stack: b.Stack, Name: "service " + b.Service}
+	}
+
+	tags := buildTags(b.spec)
+	if len(tags) == 0 {
+		return delta.Key{Name: "image"}
+	}
+	named, _ := reference.ParseNormalizedNamed(tags[0]) // NewBuild has checked it
+	return delta.Key{Stack: imagename.StackOf(tags[0]), Name: "image " + named.Name()}
 }
 
 func sendBuild(

@@ -24,6 +24,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/upload"
 	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
@@ -319,6 +320,19 @@ func (c *buildContext) write(w io.Writer) error {
 	return cmp.Or(t.Close(), buffered.Flush())
 }
 
+// secretsEnd returns how many bytes at the start of the archive include all build secrets.
+func (c *buildContext) secretsEnd() int64 {
+	for i, e := range slices.Backward(c.entries) {
+		if e.part == "secret" {
+			var size upload.Counter
+			start := buildContext{entries: c.entries[:i+1]}
+			_ = start.write(&size) // these entries are in memory, and would fail the whole archive too
+			return int64(size)
+		}
+	}
+	return 0
+}
+
 // header returns the entry's tar header, with root as the owner and no extended attributes. Windows has no modes, so
 // docker makes everything executable.
 func (e contextEntry) header(goos string) *tar.Header {
@@ -361,7 +375,7 @@ func (c *buildContext) writeFile(t *tar.Writer, e contextEntry, r *bufio.Reader)
 	start, _ := r.Peek(int(min(e.size(), 256)))
 	line, _, _ := bytes.Cut(start, []byte("\n"))
 	isScriptWithCRLF := bytes.HasPrefix(line, []byte("#!")) && bytes.HasSuffix(line, []byte("\r"))
-	if isScriptWithCRLF && len(c.crlf) < 5 {
+	if isScriptWithCRLF && len(c.crlf) < 5 && !slices.Contains(c.crlf, e.name) {
 		c.crlf = append(c.crlf, e.name)
 	}
 	n, err := r.WriteTo(t)

@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -20,10 +19,11 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/jsonmessage"
 	"github.com/docker/go-units"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/api/delta"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/upload"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
@@ -130,24 +130,30 @@ type Upload struct {
 
 // Send loads the image into the manager's engine, unless it is there already, and names it in the stack's secret.
 func (u Upload) Send(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
-	return u.resolve(ctx, node, stack, func(image projectfiles.Image) error {
+	return u.resolve(ctx, node, stack, func(image projectfiles.Image) (string, error) {
 		fmt.Fprintf(p.Out, "Sending %s (%s)\n", u.Path, units.HumanSize(float64(image.Size)))
-		return load(ctx, node, image)
+		if err := load(ctx, node, delta.Key{Stack: stack.Name, Name: "path " + u.Path}, image); err != nil {
+			return "", err
+		}
+
+		loaded, err := node.ImageInspect(ctx, image.Name)
+		return loaded.ID, err
 	})
 }
 
 // Preview is Send for a dry run: it prints what would be uploaded, and uploads nothing.
 func (u Upload) Preview(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
-	return u.resolve(ctx, node, stack, func(image projectfiles.Image) error {
+	return u.resolve(ctx, node, stack, func(image projectfiles.Image) (string, error) {
 		fmt.Fprintf(p.Out, "%-6s  %-7s  %s: %s, as an image\n", "upload", "path", u.Path,
 			units.HumanSize(float64(image.Size)))
-		return nil
+		return "", nil
 	})
 }
 
-// resolve names the image in the stack's secret. It calls missing first if the engine lacks the image.
+// resolve names the image in the stack's secret. If the engine lacks the image, it first calls missing, which returns
+// the image's ID.
 func (u Upload) resolve(
-	ctx context.Context, node *client.Client, stack *compose.Stack, missing func(projectfiles.Image) error,
+	ctx context.Context, node *client.Client, stack *compose.Stack, missing func(projectfiles.Image) (string, error),
 ) error {
 	cluster, err := node.SwarmInspect(ctx)
 	if err != nil {
@@ -162,12 +168,9 @@ func (u Upload) resolve(
 	}
 	found, err := node.ImageInspect(ctx, image.Name)
 	if errdefs.IsNotFound(err) {
-		if err := missing(image); err != nil {
-			return err
-		}
-		found, err = node.ImageInspect(ctx, image.Name)
+		found.ID, err = missing(image)
 	}
-	if err != nil && !errdefs.IsNotFound(err) {
+	if err != nil {
 		return err
 	}
 	u.large.Image = image.Name
@@ -215,7 +218,7 @@ func (u Upload) chooseName(ctx context.Context, node *client.Client, stack, usua
 func (u Upload) image(swarmID string) (projectfiles.Image, error) {
 	hashed := sha256.New()
 	fmt.Fprintln(hashed, swarmID)
-	var size byteCounter
+	var size upload.Counter
 	for _, e := range u.entries {
 		// The format is fixed, including its last word: another name for the same files would replace their tasks.
 		fmt.Fprintf(hashed, "%q %c %o %q %s false\n", e.Name, e.Typeflag, e.Mode, e.Linkname, e.hash)
@@ -235,51 +238,33 @@ func (u Upload) image(swarmID string) (projectfiles.Image, error) {
 	}, err
 }
 
-type byteCounter int64
-
-func (c *byteCounter) Write(p []byte) (int, error) {
-	*c += byteCounter(len(p))
-	return len(p), nil
-}
-
 // anyBytes is an endless reader for when only the number of bytes matters.
 type anyBytes struct{}
 
 func (anyBytes) Read(p []byte) (int, error) { return len(p), nil }
 
-// load streams an image to an engine. Some versions of Podman refuse a compressed stream, so after a refusal it sends
-// the image again uncompressed.
-func load(ctx context.Context, node *client.Client, image projectfiles.Image) error {
-	refused, err := stream(ctx, node, func(w io.Writer) error { return saveCompressed(w, image) })
-	if refused != nil && err == nil {
-		refused, err = stream(ctx, node, image.Save)
+// load has the node's engine load an image. A node of 0.6 takes no delta, and gets gzip instead. Some versions of
+// Podman refuse that, so after a refusal the image is sent again uncompressed.
+func load(ctx context.Context, node *client.Client, key delta.Key, image projectfiles.Image) error {
+	request := func(body io.Reader) error {
+		answer, err := node.ImageLoad(ctx, body, client.ImageLoadWithQuiet(true))
+		if err != nil {
+			return err
+		}
+		defer answer.Body.Close()
+		return jsonmessage.DisplayJSONMessagesStream(answer.Body, io.Discard, 0, false, nil)
 	}
-	if err := cmp.Or(err, refused); err != nil {
-		return err
-	}
-	_, err = node.ImageInspect(ctx, image.Name)
-	return err
-}
 
-// stream has an engine load what save writes. It returns the engine's error, and save's error.
-func stream(ctx context.Context, node *client.Client, save func(io.Writer) error) (refused, unread error) {
-	r, w := io.Pipe()
-	var g errgroup.Group
-	g.Go(func() error {
-		err := save(w)
-		w.CloseWithError(err)
-		return err
-	})
-	answer, refused := node.ImageLoad(ctx, r, client.ImageLoadWithQuiet(true))
-	if refused == nil {
-		refused = jsonmessage.DisplayJSONMessagesStream(answer.Body, io.Discard, 0, false, nil)
-		answer.Body.Close()
+	plan := upload.NewPlan(ctx, node, key, image.Size)
+	if !plan.IsDelta && !upload.IsLocal(node) {
+		compressed := delta.Archive{Write: func(w io.Writer) error { return saveCompressed(w, image) }}
+		if refused, unwritten := plan.Send(compressed, request); refused == nil || unwritten != nil {
+			return unwritten
+		}
 	}
-	r.Close()
-	if err := g.Wait(); !errors.Is(err, io.ErrClosedPipe) {
-		return refused, err
-	}
-	return refused, nil
+
+	refused, unwritten := plan.Send(delta.Archive{Write: image.Save}, request)
+	return cmp.Or(unwritten, refused)
 }
 
 func saveCompressed(w io.Writer, image projectfiles.Image) error {

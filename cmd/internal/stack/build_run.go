@@ -103,6 +103,8 @@ func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuil
 	}
 
 	build.ID = api.BuildOfDeploy
+	build.Stack = b.stack.Name
+	build.Service = s.Spec.Name
 	fmt.Fprintln(b.p.Out, "Building image", s.Build.Tag)
 	done.id, err = build.Run(ctx, b.p, b.node, b.o.Quiet)
 	return done, err
