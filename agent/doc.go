@@ -33,6 +33,6 @@
 //	  manager_jobs.go       the loops that a manager runs for the node; authority.go: the swarm's CA
 //	  raft_recovery.go      storage that has failed; force_new_cluster.go: a lost quorum; restore.go: a backup
 //
-// The features are in internal: control (the control API), node (data plane, facts, listeners), volume and web.
+// The features are in the folders below, which the map in ARCHITECTURE.md describes.
 // DESIGN.md explains how managers reach a node, the helper processes, and the reasons for the main decisions.
 package agent

@@ -149,64 +149,9 @@ func (j *Joiner) join(
 	}
 	var resp rpc.JoinResponse
 	err := state.Transact(ctx, j.cfg.Store, propose, func(view state.View) (state.Batch, error) {
-		cluster := view.Cluster()
-		if cluster == nil {
-			return state.Batch{}, rpc.ErrUnavailable.With("it is still starting")
-		}
-		role, ok := roleOf(cluster, req.Token)
-		if !ok {
-			return state.Batch{}, rpc.ErrBadToken
-		}
-
-		node, err := newNode(req, role, callerAddr)
-		if err != nil {
-			return state.Batch{}, err
-		}
-		before := nodeByRequest(view, node.Request)
-		if before != nil {
-			node = before
-			if before.Issuer != "" || before.Role != role {
-				return state.Batch{}, rpc.ErrBadRequest.With("this join request was used before")
-			}
-		}
-
-		signed, err := Sign(ctx, cluster, j.cfg.ExternalCA, req.CSR, node.ID, role, j.cfg.Clock.Now())
-		if err != nil {
-			return state.Batch{}, err
-		}
-		lock, err := lockFor(cluster, role)
-		if err != nil {
-			return state.Batch{}, err
-		}
-
-		ops := []state.Op{{Action: state.Verify, Object: cluster, Expected: cluster.Modified}}
-		if before == nil && countAbsent(view, callerAddr) >= maxAbsent {
-			return state.Batch{}, rpc.ErrTooMany.With("%d nodes joined from %s and never came: "+
-				"remove them (`meshswarm node rm`), then join again", maxAbsent, callerAddr)
-		}
-		switch {
-		case before == nil:
-			node.CertExpiry = signed.Expiry
-			ops = append(ops, state.Op{Action: state.Create, Object: node})
-		case signed.Expiry.After(before.CertExpiry):
-			// As in renew: no certificate may be valid longer than the store says.
-			node = before.Clone()
-			node.CertExpiry = signed.Expiry
-			ops = append(ops, state.Op{Action: state.Update, Object: node, Expected: before.Modified})
-		}
-
-		resp = rpc.JoinResponse{
-			NodeID:       node.ID,
-			SwarmID:      cluster.ID,
-			Role:         certRole(role),
-			Certificate:  signed.Cert,
-			Roots:        signed.Roots,
-			Managers:     managersOf(view, leader),
-			DataPathPort: cluster.DataPathPort,
-			RemoteAddr:   callerAddr,
-			Lock:         lock,
-		}
-		return state.Batch{Ops: ops, Time: j.cfg.Clock.Now()}, nil
+		ops, granted, err := j.decideJoin(ctx, view, leader, req, callerAddr)
+		resp = granted
+		return state.Batch{Ops: ops, Time: j.cfg.Clock.Now()}, err
 	})
 	if _, ok := errors.AsType[*state.ProposalError](err); ok {
 		return rpc.JoinResponse{}, rpc.ErrUnavailable.With("add node: %v", err)
@@ -215,6 +160,70 @@ func (j *Joiner) join(
 		return rpc.JoinResponse{}, err
 	}
 	return resp, nil
+}
+
+// decideJoin returns the changes that add the node of a request, and the answer to it.
+func (j *Joiner) decideJoin(
+	ctx context.Context, view state.View, leader string, req rpc.JoinRequest, callerAddr string,
+) (ops []state.Op, resp rpc.JoinResponse, _ error) {
+	cluster := view.Cluster()
+	if cluster == nil {
+		return nil, resp, rpc.ErrUnavailable.With("it is still starting")
+	}
+	role, ok := roleOf(cluster, req.Token)
+	if !ok {
+		return nil, resp, rpc.ErrBadToken
+	}
+
+	node, err := newNode(req, role, callerAddr)
+	if err != nil {
+		return nil, resp, err
+	}
+	before := nodeByRequest(view, node.Request)
+	if before != nil {
+		node = before
+		if before.Issuer != "" || before.Role != role {
+			return nil, resp, rpc.ErrBadRequest.With("this join request was used before")
+		}
+	}
+
+	signed, err := Sign(ctx, cluster, j.cfg.ExternalCA, req.CSR, node.ID, role, j.cfg.Clock.Now())
+	if err != nil {
+		return nil, resp, err
+	}
+	lock, err := lockFor(cluster, role)
+	if err != nil {
+		return nil, resp, err
+	}
+
+	ops = []state.Op{{Action: state.Verify, Object: cluster, Expected: cluster.Modified}}
+	if before == nil && countAbsent(view, callerAddr) >= maxAbsent {
+		return nil, resp, rpc.ErrTooMany.With("%d nodes joined from %s and never came: "+
+			"remove them (`meshswarm node rm`), then join again", maxAbsent, callerAddr)
+	}
+	switch {
+	case before == nil:
+		node.CertExpiry = signed.Expiry
+		ops = append(ops, state.Op{Action: state.Create, Object: node})
+	case signed.Expiry.After(before.CertExpiry):
+		// As in renew: no certificate may be valid longer than the store says.
+		node = before.Clone()
+		node.CertExpiry = signed.Expiry
+		ops = append(ops, state.Op{Action: state.Update, Object: node, Expected: before.Modified})
+	}
+
+	resp = rpc.JoinResponse{
+		NodeID:       node.ID,
+		SwarmID:      cluster.ID,
+		Role:         certRole(role),
+		Certificate:  signed.Cert,
+		Roots:        signed.Roots,
+		Managers:     managersOf(view, leader),
+		DataPathPort: cluster.DataPathPort,
+		RemoteAddr:   callerAddr,
+		Lock:         lock,
+	}
+	return ops, resp, nil
 }
 
 // nodeByRequest returns the node that a join request has added, or nil.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -96,7 +98,7 @@ func TestCounts(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				link := New(t, Config{RTT: rtt})
 				start := time.Now()
 				got := link.Measure(func() { c.client(t, link) })
@@ -109,7 +111,7 @@ func TestCounts(t *testing.T) {
 }
 
 func TestLateResponseIsLeftOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		link := New(t, Config{RTT: rtt})
 		kept, abandoned := connect(link, 0), connect(link, 0)
 		ask(t, kept, 1)
@@ -127,7 +129,7 @@ func TestLateResponseIsLeftOut(t *testing.T) {
 }
 
 func TestConnectionsShareTheRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		link := New(t, Config{RTT: rtt, BitsPerSecond: 8e6})
 		start := time.Now()
 		var uploads sync.WaitGroup
