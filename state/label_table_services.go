@@ -234,8 +234,8 @@ var serviceLabels = label.Table{
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Kept,
 		Protection: label.Volumes, Rollback: label.WithData,
 	},
-	{
-		Key: LabelUnnamedGeneration, On: label.Service, Needs: feature.Base,
+	{ // a renewal also puts it on the container, to replace the tasks
+		Key: LabelUnnamedGeneration, On: label.Service | label.Container, Needs: feature.Base,
 		Syntax:   label.Must(isNumber, "be a number"),
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Kept,
 		Protection: label.Volumes, Rollback: label.WithData,

@@ -139,3 +139,10 @@ func TestEachLabel(t *testing.T) {
 		}
 	}
 }
+
+// deploy --renew-anon-volumes puts the new generation on the service and on its container.
+func TestDeployerRenewsUnnamedVolumes(t *testing.T) {
+	s := specOf(t, "shop_web", "shop", label(state.LabelUnnamedGeneration, "1800000000"))
+	s.TaskTemplate.ContainerSpec.Labels = map[string]string{state.LabelUnnamedGeneration: "1800000000"}
+	wantText(t, "the denials of a renewal", texts(NewChecker(testSwarm(t), shop, engines).Service(s)), "")
+}
