@@ -1,12 +1,14 @@
 package converge
 
 import (
+	"maps"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/label"
 )
 
 // recentCrash is how long a task that has ended by itself casts doubt on those that run.
@@ -43,19 +45,18 @@ func (w *Watch) ranBefore(s *snapshot) time.Duration {
 }
 
 // mayActLater reports whether the last change of a service may have effects that its present tasks do not show yet: a
-// hook, tasks on further nodes, or a node's warning about a port or a site.
+// hook, or a node's warning about a port or a site. A global service always may, because only its tasks say how many it
+// needs, and the leader may not have looked at the change yet.
 func mayActLater(s *swarm.Service) bool {
 	old := s.PreviousSpec
-	if old == nil {
+	if old == nil || s.Spec.Mode.Global != nil {
 		return true
 	}
 
-	placement := pointer.Value(s.Spec.TaskTemplate.Placement)
-	if s.Spec.Mode.Global != nil && !state.SameJSON(placement, pointer.Value(old.TaskTemplate.Placement)) {
-		return true
+	actsLater := func(r *label.Row) bool {
+		return r.Key == state.LabelPreStart || r.Key == state.LabelWeb || r.Key == state.LabelPublish
 	}
-
-	differs := func(label string) bool { return s.Spec.Labels[label] != old.Labels[label] }
+	sameLabels := maps.Equal(state.Labels.Pick(s.Spec.Labels, actsLater), state.Labels.Pick(old.Labels, actsLater))
 	samePorts := state.SameJSON(pointer.Value(s.Spec.EndpointSpec).Ports, pointer.Value(old.EndpointSpec).Ports)
-	return differs(state.LabelPreStart) || differs(state.LabelWeb) || !samePorts
+	return !sameLabels || !samePorts
 }

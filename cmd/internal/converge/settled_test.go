@@ -57,6 +57,14 @@ func TestChangeWithoutNewTasks(t *testing.T) {
 		"a new site": {func(d *scaledDown) {
 			d.service.Spec.Labels = map[string]string{state.LabelWeb: "a.test:80"}
 		}, 5 * time.Second},
+		"a port's new address": {func(d *scaledDown) {
+			d.service.Spec.Labels = map[string]string{state.LabelPublish + "80/tcp": "192.0.2.1"}
+		}, 5 * time.Second},
+		"a global service that returns to an earlier spec": {func(d *scaledDown) {
+			d.service.Spec.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
+			d.first.DesiredState = swarm.TaskStateShutdown
+			d.first.Status.State = swarm.TaskStateShutdown
+		}, 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Test(t, func(t *testing.T) {
