@@ -286,6 +286,21 @@ func TestPackIndexHidesNoDamage(t *testing.T) {
 	s.wantWhole()
 }
 
+// A node that has restored a volume becomes its holder, and must not keep a second index for as long as it runs.
+func TestHolderDropsReadersIndex(t *testing.T) {
+	s := newIndexedStore(t)
+	s.offSite = holderOf(t, s.Bucket)
+	check(t, Restore(t.Context(), s.offSite, ids(t, s.offSite)[0], nil, newModel()))
+	if s.offSite.reading == nil {
+		t.Fatal("the restore has not used the pack index")
+	}
+
+	s.grow(2)
+	if s.offSite.reading != nil {
+		t.Error("after an upload, the repository still has the index of its restore")
+	}
+}
+
 func TestPackIndexOfFormerEpochGoes(t *testing.T) {
 	s := newIndexedStore(t)
 	s.grow(2)

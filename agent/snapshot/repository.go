@@ -162,6 +162,7 @@ func (r *Repository) cachedStore(epoch uint64) *blockStore {
 	defer r.mu.Unlock()
 	if r.blocks == nil || r.blocks.prefix != r.packPrefix(epoch) {
 		r.blocks = r.newStore(epoch)
+		r.reading = nil // its readers keep it, and after them its index would only take memory
 	}
 	return r.blocks
 }
