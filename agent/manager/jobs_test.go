@@ -5,10 +5,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 func TestJobs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		var always, quick, slow atomic.Int32 // how many calls are running
 		counted := func(n *atomic.Int32, release <-chan struct{}) Job {
 			return func(ctx context.Context) {

@@ -117,7 +117,10 @@ func (b *Bucket) serve(w http.ResponseWriter, r *http.Request) {
 	latency := b.latency
 	b.mu.Unlock()
 
-	time.Sleep(latency)
+	select {
+	case <-time.After(latency):
+	case <-r.Context().Done():
+	}
 	b.answer(w, r, body)
 
 	b.mu.Lock()
