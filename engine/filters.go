@@ -3,7 +3,6 @@ package engine
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -15,8 +14,9 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/server/router"
 	"github.com/docker/docker/api/types/filters"
-	timetypes "github.com/docker/docker/api/types/time"
 	"github.com/docker/docker/errdefs"
+
+	"github.com/meshswarm/meshswarm/internal/dockertime"
 )
 
 // knownFilters are the filters that the engine honours, by route. A route that is not here has none.
@@ -114,19 +114,8 @@ func is(f filters.Args, key string, value bool) bool {
 
 // until returns the time of the filter until: a moment, or a duration before now. It is zero without that filter.
 func until(f filters.Args) (time.Time, error) {
-	values := f.Get("until")
-	if len(values) == 0 {
-		return time.Time{}, nil
-	}
-	if len(values) > 1 {
-		return time.Time{}, errdefs.InvalidParameter(errors.New("more than one until filter specified"))
-	}
-	stamp, err := timetypes.GetTimestamp(values[0], time.Now())
-	if err != nil {
-		return time.Time{}, errdefs.InvalidParameter(fmt.Errorf("invalid filter 'until=%s': %w", values[0], err))
-	}
-	s, ns, err := timetypes.ParseTimestamps(stamp, 0)
-	return time.Unix(s, ns), errdefs.InvalidParameter(err)
+	at, err := dockertime.Until(f, time.Now())
+	return at, errdefs.InvalidParameter(err)
 }
 
 // selects reports whether an object passes the filters label, label! and until. If until is invalid, no object passes.

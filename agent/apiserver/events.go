@@ -12,10 +12,10 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
-	timetypes "github.com/docker/docker/api/types/time"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/swarmevents"
+	"github.com/meshswarm/meshswarm/internal/dockertime"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -25,13 +25,13 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err := httputils.ParseForm(r); err != nil {
 		return err
 	}
-	since, err := eventTime(r.Form.Get("since"), s.cfg.Now())
+	since, err := dockertime.Parse(r.Form.Get("since"), s.cfg.Now())
 	if err != nil {
-		return err
+		return apierr.Invalid("%w", err)
 	}
-	until, err := eventTime(r.Form.Get("until"), s.cfg.Now())
+	until, err := dockertime.Parse(r.Form.Get("until"), s.cfg.Now())
 	if err != nil {
-		return err
+		return apierr.Invalid("%w", err)
 	}
 	if !until.IsZero() && until.Before(since) {
 		return apierr.Invalid("`since` time (%s) cannot be after `until` time (%s)", r.Form.Get("since"),
@@ -103,25 +103,6 @@ func (s *Server) managerStore() *state.Store {
 		return c.Store()
 	}
 	return nil
-}
-
-// eventTime parses a time in the forms of Docker's client: seconds with a fraction, a date, or a duration before now.
-func eventTime(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	ts, err := timetypes.GetTimestamp(text, now)
-	if err != nil {
-		return time.Time{}, apierr.Invalid("%w", err)
-	}
-	sec, nano, err := timetypes.ParseTimestamps(ts, -1)
-	if err != nil {
-		return time.Time{}, apierr.Invalid("%w", err)
-	}
-	if sec == -1 {
-		return time.Time{}, nil
-	}
-	return time.Unix(sec, nano), nil
 }
 
 // eventWriter writes the swarm's and the engine's events to one response, without interleaving their bytes.

@@ -8,9 +8,9 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/image"
-	timetypes "github.com/docker/docker/api/types/time"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/internal/dockertime"
 )
 
 // serveDiskUsage answers api.RouteNodeDF.
@@ -89,31 +89,14 @@ func pruneSelector(encoded string, now time.Time) (func(image.Summary) bool, err
 	if err != nil {
 		return nil, err
 	}
-	until, err := untilFilter(f, now)
+	until, err := dockertime.Until(f, now)
 	if err != nil {
-		return nil, err
+		return nil, apierr.Invalid("%w", err)
 	}
 	return func(i image.Summary) bool {
 		tagged := onlyUntagged && len(i.RepoTags) > 0
-		tooNew := f.Contains("until") && i.Created > until
+		tooNew := f.Contains("until") && i.Created > until.Unix()
 		excluded := f.Contains("label!") && f.MatchKVList("label!", i.Labels)
 		return !tagged && !tooNew && !excluded && f.MatchKVList("label", i.Labels)
 	}, nil
-}
-
-// untilFilter returns the Unix time of the filter until, or 0 without it.
-func untilFilter(f filters.Args, now time.Time) (int64, error) {
-	values := f.Get("until")
-	if len(values) == 0 {
-		return 0, nil
-	}
-	if len(values) > 1 {
-		return 0, apierr.Invalid("more than one until filter specified")
-	}
-	stamp, err := timetypes.GetTimestamp(values[0], now)
-	if err != nil {
-		return 0, apierr.Invalid("invalid filter 'until=%s': %w", values[0], err)
-	}
-	seconds, _, err := timetypes.ParseTimestamps(stamp, 0)
-	return seconds, err
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/docker/docker/api/types/backend"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
-	timetypes "github.com/docker/docker/api/types/time"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/internal/dockertime"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -94,18 +94,11 @@ func engineTime(at time.Time) string { return fmt.Sprintf("%d.%09d", at.Unix(), 
 
 // logTime parses a time as the Docker Engine API accepts it; no text is the zero time.
 func logTime(name, text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	ts, err := timetypes.GetTimestamp(text, now)
+	at, err := dockertime.Parse(text, now)
 	if err != nil {
 		return time.Time{}, apierr.Invalid("could not parse %s timestamp: %w", name, err)
 	}
-	sec, nano, err := timetypes.ParseTimestamps(ts, 0)
-	if err != nil {
-		return time.Time{}, apierr.Invalid("could not parse %s timestamp: %w", name, err)
-	}
-	return time.Unix(sec, nano), nil
+	return at, nil
 }
 
 // BareLogs is a query parameter that the server adds to a viewer's log request. It leaves out the labels and variables

@@ -1,20 +1,17 @@
 package control
 
 import (
-	"errors"
 	"fmt"
-	"strings"
-	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
-	timetypes "github.com/docker/docker/api/types/time"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/internal/dockertime"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -122,9 +119,9 @@ func (b *Backend) PruneNetworks(f filters.Args) (network.PruneReport, error) {
 	if err := f.Validate(set("label", "label!", "until")); err != nil {
 		return report, err
 	}
-	until, err := untilFilter(f, b.Now())
+	until, err := dockertime.Until(f, b.Now())
 	if err != nil {
-		return report, err
+		return report, apierr.Invalid("%w", err)
 	}
 	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		report.NetworksDeleted = []string{}
@@ -149,23 +146,6 @@ func (b *Backend) PruneNetworks(f filters.Args) (network.PruneReport, error) {
 func MatchPruneLabels(f filters.Args, labels map[string]string) bool {
 	excluded := f.Contains("label!") && f.MatchKVList("label!", labels)
 	return f.MatchKVList("label", labels) && !excluded
-}
-
-func untilFilter(f filters.Args, now time.Time) (time.Time, error) {
-	values := f.Get("until")
-	switch len(values) {
-	case 0:
-		return time.Time{}, nil
-	case 1:
-	default:
-		return time.Time{}, apierr.Invalid("more than one until filter specified")
-	}
-	ts, err := timetypes.GetTimestamp(strings.TrimSpace(values[0]), now)
-	if err != nil {
-		return time.Time{}, apierr.Invalid("until filter: %w", err)
-	}
-	sec, nsec, err := timetypes.ParseTimestamps(ts, 0)
-	return time.Unix(sec, nsec), errors.Join(err)
 }
 
 // NameTaken returns the error for a network name that is in use, with the text of Docker's libnetwork.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	timetypes "github.com/docker/docker/api/types/time"
+	"github.com/meshswarm/meshswarm/internal/dockertime"
 )
 
 const (
@@ -132,13 +132,7 @@ func inZone(clock time.Time, zone *time.Location) (time.Time, error) {
 
 // parseDockers reads the remaining forms of Docker's client: seconds since 1970, and a day or an hour with an offset.
 func parseDockers(text string, now time.Time) (time.Time, bool) {
-	stamp, err := timetypes.GetTimestamp(strings.Replace(text, " ", "T", 1), now)
-	if err != nil {
-		return time.Time{}, false
-	}
-
-	seconds, nanos, err := timetypes.ParseTimestamps(stamp, 0)
-	at := time.Unix(seconds, nanos)
+	at, err := dockertime.Parse(strings.Replace(text, " ", "T", 1), now)
 	return at, err == nil && isPlausible(at)
 }
 
