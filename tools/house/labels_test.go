@@ -168,7 +168,7 @@ func documentedLabels(t *testing.T, page string) map[string]documentedLabel {
 // agree with them on the objects, on what containers get, on who sets a label, and on which labels are booleans.
 func TestLabelsAreDocumented(t *testing.T) {
 	for _, fault := range labelManualFaults(state.Labels, documentedLabels(t, readLabelPage(t))) {
-		t.Error(fault)
+		t.Errorf("%s: see docs/reference/labels.md", fault)
 	}
 }
 
@@ -222,6 +222,7 @@ func TestDefaultsOfLabelsAreDocumented(t *testing.T) {
 
 func TestLabelRulesFindViolations(t *testing.T) {
 	const probe = "| `meshswarm.update.probe` | service | boolean |"
+	reported := labelManualFaults(state.Labels, documentedLabels(t, readLabelPage(t))) // by TestLabelsAreDocumented
 	for _, c := range []struct{ old, edited, want string }{
 		{probe, "| | | |", "the manual lacks meshswarm.update.probe"},
 		{probe, "| `meshswarm.shield` | service | | |\n" + probe, "state.Labels lacks meshswarm.shield"},
@@ -232,6 +233,7 @@ func TestLabelRulesFindViolations(t *testing.T) {
 	} {
 		page := strings.Replace(readLabelPage(t), c.old, c.edited, 1)
 		got := labelManualFaults(state.Labels, documentedLabels(t, page))
+		got = slices.DeleteFunc(got, func(fault string) bool { return slices.Contains(reported, fault) })
 		if len(got) == 0 || !strings.Contains(got[0], c.want) {
 			t.Errorf("a manual with %q has the faults %q, want %q", c.edited, got, c.want)
 		}
