@@ -18,7 +18,7 @@
 //	  metrics.go            the node's own Prometheus metrics; doctor.go: its checks, on request
 //	Joining and leaving
 //	  join.go               creates, joins or resumes a swarm; member.go: what the node stores about it
-//	  uninstall.go          removes what remains of a node; internal/node/leave has leave and down
+//	  uninstall.go          removes what remains of a node; agent/node/leave has leave and down
 //	  membership*.go        construct and connect the parts; membership_run.go runs them
 //	A member
 //	  status.go             the node's state in docker info, and when up reports it as ready
