@@ -11,5 +11,8 @@ export default [
   },
   { files: ['cmd/internal/dashboard/server/page/**'], languageOptions: { globals: globals.browser } },
   // Tests run in Node.js, and hand functions to the browser.
-  { ignores: ['cmd/internal/dashboard/server/page/**'], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
+  {
+    ignores: ['cmd/internal/dashboard/server/page/**'],
+    languageOptions: { globals: { ...globals.node, ...globals.browser } },
+  },
 ];
