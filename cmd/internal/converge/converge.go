@@ -23,7 +23,9 @@ const (
 	// Poll is the time between two polls of a service. It grows up to longestPoll if polls are slow.
 	Poll        = 200 * time.Millisecond
 	longestPoll = 2 * time.Second
-	maxBars     = 20
+	// stopPoll replaces Poll while tasks are stopping, and all others run. The wait may end with their stop.
+	stopPoll = 50 * time.Millisecond
+	maxBars  = 20
 )
 
 // Options says what a command waits for.
@@ -67,13 +69,20 @@ func Wait(ctx context.Context, p *command.Program, node *client.Client, service 
 			}
 			return err
 		}
-		// A service with thousands of ports takes megabytes, and its polls must leave the manager time for other work.
-		pause := max(Poll, min(2*time.Since(asked), longestPoll))
-		if ctxtime.Sleep(ctx, pause) != nil {
+		if ctxtime.Sleep(ctx, w.pauseAfter(time.Since(asked))) != nil {
 			w.show.Close()
 			return w.unfinished(context.Cause(ctx))
 		}
 	}
+}
+
+// pauseAfter returns the pause after a poll that took so long. A service with thousands of ports takes megabytes, and
+// its polls must leave the manager time for other work.
+func (w *Watch) pauseAfter(took time.Duration) time.Duration {
+	if w.awaitsStops && took < Poll {
+		return stopPoll
+	}
+	return max(Poll, min(2*took, longestPoll))
 }
 
 // PrintWarnings prints the problems of tasks that run anyway.
@@ -98,6 +107,8 @@ type Watch struct {
 	convergedAt time.Time
 	// updated is set once an update was in progress, so that its end is also the end of the wait.
 	updated bool
+	// awaitsStops is set while all wanted tasks run, and others are still stopping.
+	awaitsStops bool
 	// retried is the last failure of a hook that is tried again: its task's ID, and the text for it.
 	retried [2]string
 	// hooked is set while the update waits for a hook.
@@ -192,6 +203,7 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	}
 
 	done = w.stable(&s)
+	w.awaitsStops = s.running == s.wanted && s.hasStoppingTask()
 	w.show.Flush()
 	if done || s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
 		w.advanced = time.Now()

@@ -2,6 +2,7 @@ package converge
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -59,4 +60,11 @@ func mayActLater(s *swarm.Service) bool {
 	sameLabels := maps.Equal(state.Labels.Pick(s.Spec.Labels, actsLater), state.Labels.Pick(old.Labels, actsLater))
 	samePorts := state.SameJSON(pointer.Value(s.Spec.EndpointSpec).Ports, pointer.Value(old.EndpointSpec).Ports)
 	return !sameLabels || !samePorts
+}
+
+// hasStoppingTask reports whether a task is to stop, and its node has yet to report that.
+func (s *snapshot) hasStoppingTask() bool {
+	return slices.ContainsFunc(s.tasks, func(t swarm.Task) bool {
+		return !live(t) && !Ended(t.Status.State) && (t.NodeID == "" || s.nodeUp(t.NodeID))
+	})
 }

@@ -45,6 +45,7 @@ func TestChangeWithoutNewTasks(t *testing.T) {
 	}{
 		"old tasks":    {func(*scaledDown) {}, 0},
 		"a label":      {func(d *scaledDown) { d.service.Spec.Labels = map[string]string{"a": "b"} }, 0},
+		"a quick stop": {func(d *scaledDown) { d.stops = time.Now().Add(time.Millisecond) }, 50 * time.Millisecond},
 		"a slow stop":  {func(d *scaledDown) { d.stops = time.Now().Add(time.Second) }, time.Second},
 		"a stuck stop": {func(d *scaledDown) { d.stops = time.Now().Add(time.Hour) }, 5 * time.Second},
 		"a new task":   {func(d *scaledDown) { d.first.Status.Timestamp = changed.Add(time.Second) }, 5 * time.Second},
