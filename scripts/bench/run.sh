@@ -69,6 +69,19 @@ bench_builds() {
   measure builds 'Builds|Edit' 1 40m "$@"
 }
 
+## commands *  everyday commands from a laptop, beside the last release, Compose, rsync and restic; BENCH=-short for
+##             small inputs. ONLY=trips|ssh|edit|path|chain|scale|cp|restore|packs|pull shortens it, and records nothing
+bench_commands() {
+  scripts/setup.sh
+  scripts/tools.sh ip:iproute2 sshd:openssh-server ssh:openssh-client crontab:cron rsync:rsync restic:restic \
+    docker-compose rclone
+  scripts/release/build-last.sh >/dev/null
+  make_images shell
+
+  [ -n "${ONLY:-}" ] || set -- "${@:-${record[@]}}"
+  measure commands "Commands/^(${ONLY:-.*})\$" 1 45m "$@"
+}
+
 ## logs        a search in 1 GB of kept logs beside `zstdcat | grep`, and what keeping costs a task
 bench_logs() {
   make --no-print-directory engine

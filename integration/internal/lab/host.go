@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,6 +39,8 @@ type Host struct {
 	drive *drive    // nil without UseDrive
 	init  *exec.Cmd // nil while it is off
 	power io.Closer // init ends when this is closed, and with it all processes of the machine
+
+	wrapper []string // the command that executes its sessions, after UseMeter
 }
 
 // Hosts are machines with the distribution's sshd and an empty account, and a laptop whose key they accept.
@@ -212,10 +215,10 @@ func (h *Host) SwitchOff() {
 	}
 }
 
-// enter returns the arguments of nsenter for the host's namespaces.
+// enter returns the command line that runs a command in the host's namespaces.
 func (h *Host) enter(command ...string) []string {
-	return append([]string{"--target", fmt.Sprint(h.init.Process.Pid), "--mount", "--uts", "--pid", "--net"},
-		command...)
+	nsenter := []string{"nsenter", "--target", fmt.Sprint(h.init.Process.Pid), "--mount", "--uts", "--pid", "--net"}
+	return slices.Concat(h.wrapper, nsenter, command)
 }
 
 // Command returns the command for a script in a session of ada, on a host that is on. A variable PATH that the script
@@ -227,10 +230,11 @@ func (h *Host) Command(ctx context.Context, script string) *exec.Cmd {
 	const session = `cd; [ ! -s $XDG_RUNTIME_DIR/path ] || PATH=$(cat $XDG_RUNTIME_DIR/path); was=$PATH
 trap '[ "$PATH" = "$was" ] || echo "$PATH" >$XDG_RUNTIME_DIR/path' EXIT
 `
-	cmd := exec.CommandContext(ctx, "nsenter", h.enter(
+	args := h.enter(
 		"prlimit", "--nofile=1024:", "setpriv", "--reuid", hostAccount, "--regid", hostAccount, "--clear-groups",
 		"env", "-i", "HOME=/home/ada", "XDG_RUNTIME_DIR=/run/user/"+hostAccount, "PATH=/usr/bin:/bin",
-		"bash", "-e", "-o", "pipefail", "-c", session+script)...)
+		"bash", "-e", "-o", "pipefail", "-c", session+script)
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // ssh must not ask at the terminal of the test
 	cmd.WaitDelay = 5 * time.Second
 	return cmd
@@ -260,5 +264,6 @@ func (h *Host) Must(t testing.TB, script string) string {
 // Root runs a script as the host's root. It has to succeed.
 func (h *Host) Root(t testing.TB, script string) string {
 	t.Helper()
-	return must(t, "nsenter", nil, h.enter("sh", "-ec", script)...)
+	args := h.enter("sh", "-ec", script)
+	return must(t, args[0], nil, args[1:]...)
 }

@@ -32,6 +32,17 @@ func (m ProcessorMeter) Wrapper() []string {
 	return []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.group}
 }
 
+// UseMeter makes a meter count all processes of a host that is on, until the host is switched off.
+func (h *Host) UseMeter(t testing.TB, m ProcessorMeter) {
+	t.Helper()
+	h.wrapper = m.Wrapper()
+	for _, pid := range Tree(h.init.Process.Pid) {
+		if err := os.WriteFile(filepath.Join(m.group, "cgroup.procs"), fmt.Append(nil, pid), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // Total returns the time that the node has used so far, with its tasks.
 func (m ProcessorMeter) Total(t testing.TB) time.Duration {
 	t.Helper()
