@@ -45,6 +45,7 @@ type Upkeep struct {
 	logins      *imagecopy.Logins
 	unpublished *imagecopy.Unpublished
 	cluster     func() *manager.Cluster
+	needs       needs
 }
 
 // New returns an Upkeep. The caller runs its loops.
@@ -224,65 +225,6 @@ func filesImages(v state.View) (names []string) {
 		}
 	}
 	return names
-}
-
-// NeedsImage implements imagecopy.Config.Needs. known is false on workers, and on a manager without a leader, which may
-// not know the newest services unless it is the only one.
-func (u *Upkeep) NeedsImage(keys []string) (needed, known bool) {
-	c := u.cluster()
-	if c == nil {
-		return false, false
-	}
-	leader, _ := c.Leader()
-	return needsImage(c.Store().View(), keys), leader != "" || len(c.Members()) == 1
-}
-
-// needsImage reports whether a spec, a previous spec, a task that has not ended or a secret refers to an image with one
-// of the keys (imagecopy.Key).
-func needsImage(v state.View, keys []string) bool {
-	hasKey := func(name string) bool { return slices.Contains(keys, imagecopy.Key(name)) }
-	if slices.ContainsFunc(filesImages(v), hasKey) || slices.ContainsFunc(sharedImages(v), hasKey) {
-		return true
-	}
-	if stacksNeed(v, keys) {
-		return true
-	}
-	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return serviceNeedsImage(v, s, keys) })
-}
-
-// serviceNeedsImage is needsImage for one service's specs and tasks.
-func serviceNeedsImage(v state.View, s *state.Service, keys []string) bool {
-	hasImage := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, imagecopy.Key(imageOf(t))) }
-	if hasImage(&s.Spec.TaskTemplate) {
-		return true
-	}
-	if s.PreviousSpec != nil && hasImage(&s.PreviousSpec.TaskTemplate) {
-		return true
-	}
-	inUse := func(r *state.Revision) bool {
-		return slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool {
-			return t.SpecVersion == r.SpecVersion && !state.Terminal(t.Status.State)
-		})
-	}
-	return slices.ContainsFunc(v.Revisions(s.ID), func(r *state.Revision) bool { return hasImage(&r.Spec) && inUse(r) })
-}
-
-// stacksNeed reports whether a service, a hook or a deploy in the history uses an image with one of the keys that no
-// registry is known to have, and so could not be brought back for a rollback.
-func stacksNeed(v state.View, keys []string) bool {
-	has := func(spec *swarm.ServiceSpec) bool {
-		names := []string{imageOf(&spec.TaskTemplate)}
-		for _, h := range state.PreStartHooks(spec) {
-			names = append(names, h.Image)
-		}
-		return slices.ContainsFunc(names, func(name string) bool {
-			return slices.Contains(keys, imagecopy.Key(name)) && !isPullable(v, imagecopy.Name(name))
-		})
-	}
-	inHistory := slices.ContainsFunc(v.Deploys(""), func(d *state.Deploy) bool {
-		return slices.ContainsFunc(d.Services, func(s state.DeployedService) bool { return has(&s.Spec) })
-	})
-	return inHistory || slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return has(&s.Spec) })
 }
 
 // AddProblems adds the problems with images to a manager's metrics: those on one node, images that a backup could not

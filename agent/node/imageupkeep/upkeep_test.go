@@ -47,14 +47,23 @@ func TestNeedsImage(t *testing.T) {
 	if _, err := rafttest.NewProposer(store).Propose(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
+	var n needs
+	if n.hasAny(state.New().View(), []string{"web:3"}) {
+		t.Error("an empty swarm needs an image")
+	}
 	for key, want := range map[string]bool{
 		"web:latest": true, "web:3": true, "web:2": true, "web:1": false, "files:1": true, "files:2": false,
 		"meshswarm.alt/shop/web.alt:1": true, "meshswarm.alt/shop/web.alt:2": false, "web:0": true,
 		pulled: false, built: true, shared: true,
 	} {
-		if got := needsImage(store.View(), []string{"other:1", key}); got != want {
+		if got := n.hasAny(store.View(), []string{"other:1", key}); got != want {
 			t.Errorf("%s: needed is %t", key, got)
 		}
+	}
+
+	keys := []string{"other:1"}
+	if count := testing.AllocsPerRun(1, func() { n.hasAny(store.View(), keys) }); count > 0 {
+		t.Errorf("a further question takes %v allocations, so it reads the store again", count)
 	}
 }
 
