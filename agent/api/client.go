@@ -27,8 +27,9 @@ const (
 // Client calls the own API of the node that a client of Docker's is connected to, at a socket, over ssh or over TLS.
 type Client struct {
 	Node *client.Client
-	// Send sends a request. If it is nil, each request uses a new connection, and a request for a JSON response is
-	// preceded by a ping, so that the error is Docker's when no node answers.
+	// Send sends a request. If it is nil, a node that has passed MarkRemote gets it on a kept connection. Otherwise
+	// each request uses a new connection, and one for a JSON response follows a ping, so that the error is Docker's
+	// when no node answers.
 	Send func(*http.Request) (*http.Response, error)
 	// maxAnswer replaces maxResponse, unless it is 0.
 	maxAnswer int64
@@ -101,7 +102,7 @@ func (c Client) Do(ctx context.Context, r Request, body io.Reader) (*http.Respon
 	return response, err
 }
 
-func (c Client) do(ctx context.Context, r Request, body io.Reader) (*http.Response, error) {
+func (c Client) newRequest(ctx context.Context, r Request, body io.Reader) (*http.Request, error) {
 	request, err := http.NewRequestWithContext(ctx, r.Method, "http://"+c.Host()+r.Path, body)
 	if err != nil {
 		return nil, err
@@ -112,17 +113,40 @@ func (c Client) do(ctx context.Context, r Request, body io.Reader) (*http.Respon
 	} else if request.ContentLength > 0 {
 		request.Header.Set("Content-Type", "application/json")
 	}
-	if c.Send == nil {
-		c.Send = c.sendOnce
+	return request, nil
+}
+
+func (c Client) do(ctx context.Context, r Request, body io.Reader) (*http.Response, error) {
+	request, err := c.newRequest(ctx, r, body)
+	if err != nil {
+		return nil, err
 	}
-	response, err := c.Send(request)
+
+	response, err := c.send(request)
 	if err == nil && response.StatusCode >= http.StatusMultipleChoices {
 		return nil, errorOf(request, response)
 	}
 	return response, err
 }
 
-func (c Client) sendOnce(request *http.Request) (*http.Response, error) {
+// withHeader returns a client whose requests have a header.
+func (c Client) withHeader(name, value string) Client {
+	send := c.send
+	c.Send = func(r *http.Request) (*http.Response, error) {
+		r.Header.Set(name, value)
+		return send(r)
+	}
+	return c
+}
+
+func (c Client) send(request *http.Request) (*http.Response, error) {
+	if c.Send != nil {
+		return c.Send(request)
+	}
+	if remote := remoteOf(c.Node); remote != nil {
+		return remote.send(request)
+	}
+
 	dial := c.Node.Dialer()
 	once := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -160,7 +184,7 @@ func call[T any](ctx context.Context, c Client, r Request, body any) (out T, err
 			return out, err
 		}
 	}
-	if c.Send == nil {
+	if c.Send == nil && remoteOf(c.Node) == nil {
 		if _, err := c.Node.Ping(ctx); err != nil {
 			return out, err
 		}

@@ -2,6 +2,9 @@ package api
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"net/url"
 	"strconv"
 
@@ -14,6 +17,10 @@ const (
 	ParamFrom     = "from"
 	ParamServices = "services"
 )
+
+// SeenHeader has the Digest of the progress that the caller of RouteDeployProgress knows. The leader then delays its
+// response for a moment, or until there is news. It is no parameter, because 0.6 refuses unknown ones from deployers.
+const SeenHeader = "X-Meshswarm-Seen"
 
 // MaxDeployRequest limits a DeployRequest, in bytes of JSON. That is four times the text that Compose files may have.
 const MaxDeployRequest = 128 << 20
@@ -69,6 +76,14 @@ type DeployProgress struct {
 	Services []ServiceProgress     `json:"Services,omitempty"`
 }
 
+// Digest identifies a state of a deploy, apart from its messages.
+func (p DeployProgress) Digest() string {
+	p.Messages = nil
+	text, _ := json.Marshal(p) // plain data
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:8])
+}
+
 // ServiceProgress is the state of a service in a deploy.
 type ServiceProgress struct {
 	Name  string `json:"Name"`
@@ -106,3 +121,6 @@ func (c Client) DeployProgress(ctx context.Context, stack string, number, from i
 	}
 	return Ask[DeployProgress](ctx, c, RouteDeployProgress.For(stack).withQuery(query))
 }
+
+// HavingSeen returns a client whose DeployProgress waits for a state other than p (SeenHeader).
+func (c Client) HavingSeen(p DeployProgress) Client { return c.withHeader(SeenHeader, p.Digest()) }

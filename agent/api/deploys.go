@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/docker/docker/api/types/registry"
@@ -38,20 +37,7 @@ const ParamImage = "image"
 
 // RenewLogin stores a login for a service's image. Unlike an update, it runs no job and resumes nothing.
 func (c Client) RenewLogin(ctx context.Context, service, image, auth string) error {
-	return c.withLogin(auth).command(ctx, RouteServiceLogin.For(service, ParamImage, image))
-}
-
-// withLogin returns a client whose requests have a login for a registry.
-func (c Client) withLogin(auth string) Client {
-	send := c.Send
-	if send == nil {
-		send = c.sendOnce
-	}
-	c.Send = func(r *http.Request) (*http.Response, error) {
-		r.Header.Set(registry.AuthHeader, auth)
-		return send(r)
-	}
-	return c
+	return c.withHeader(registry.AuthHeader, auth).command(ctx, RouteServiceLogin.For(service, ParamImage, image))
 }
 
 // OneOffSpec is a command that runs once, like a hook of its service.

@@ -85,7 +85,7 @@ func (c Client) KnownTag(ctx context.Context, name string) (KnownTag, error) {
 
 // PlanBuild asks whether a deploy has to run a build, and where.
 func (c Client) PlanBuild(ctx context.Context, b Build) (BuildPlan, error) {
-	return call[BuildPlan](ctx, c, RoutePlanBuild.Request(), b)
+	return call[BuildPlan](onlyReading(ctx), c, RoutePlanBuild.Request(), b)
 }
 
 // ProvideBases has a manager copy those of a build's base images that other managers have newer, or alone.

@@ -160,7 +160,7 @@ func (c Client) hijack(ctx context.Context, addr string) (net.Conn, io.Reader, e
 
 // DryRun reports which changes the leader would reject.
 func (c Client) DryRun(ctx context.Context, r DryRunRequest) (DryRunResponse, error) {
-	return call[DryRunResponse](ctx, c, RouteDryRun.Request(), r)
+	return call[DryRunResponse](onlyReading(ctx), c, RouteDryRun.Request(), r)
 }
 
 // Explain returns why the tasks of a service run where they do, or do not run: a sched.Explanation, as it was sent.
@@ -204,7 +204,7 @@ func (c Client) MoveIngress(ctx context.Context, subnet string) (IngressMove, er
 
 // CompareSecret reports whether a secret has this content.
 func (c Client) CompareSecret(ctx context.Context, secret string, data []byte) (bool, error) {
-	answer, err := call[SecretComparison](ctx, c, RouteCompareSecret.For(secret), data)
+	answer, err := call[SecretComparison](onlyReading(ctx), c, RouteCompareSecret.For(secret), data)
 	return answer.Same, err
 }
 

@@ -88,5 +88,5 @@ type Denial struct {
 
 // CheckStack returns everything in a stack that the caller may not deploy. It changes nothing.
 func (c Client) CheckStack(ctx context.Context, stack string, check StackCheck) ([]Denial, error) {
-	return call[[]Denial](ctx, c, RouteCheckStack.For(stack), check)
+	return call[[]Denial](onlyReading(ctx), c, RouteCheckStack.For(stack), check)
 }

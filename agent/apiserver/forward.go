@@ -190,7 +190,7 @@ func (f *forwarder) forward(
 	if err != nil {
 		return true, fmt.Errorf("forward to the leader: %w", err)
 	}
-	for _, k := range []string{"Content-Type", "User-Agent", "Accept", registry.AuthHeader} {
+	for _, k := range []string{"Content-Type", "User-Agent", "Accept", registry.AuthHeader, api.SeenHeader} {
 		if v := r.Header.Values(k); len(v) > 0 {
 			req.Header[k] = v
 		}

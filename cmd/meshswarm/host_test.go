@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -55,26 +56,40 @@ func oneConfig(name string, status int) http.Handler {
 // accessFileFor serves each handler like a manager, and returns a file for them. nil is a manager that is down.
 func accessFileFor(t *testing.T, managers ...http.Handler) string {
 	t.Helper()
+	return newAccessFile(t, func(secure *tls.Config) (addrs []string) {
+		for _, h := range managers {
+			addr := "127.0.0.1:0" // no program can listen there
+			if h != nil {
+				server := httptest.NewUnstartedServer(h)
+				server.TLS = secure
+				server.StartTLS()
+				t.Cleanup(server.Close)
+				addr = server.Listener.Addr().String()
+			}
+			addrs = append(addrs, addr)
+		}
+		return addrs
+	})
+}
+
+// newAccessFile returns a file for the managers that serve starts with their configuration for TLS.
+func newAccessFile(t *testing.T, serve func(*tls.Config) (addrs []string)) string {
+	t.Helper()
 	now := time.Now()
 	ca, caKey, _ := access.NewAuthority(now)
 	authority, err := access.ParseAuthority(ca, caKey)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	key, csr, _ := access.NewKey()
 	cert, _, _ := authority.Sign(csr, "ada", now, now.Add(time.Hour))
 	f := access.File{Name: "ada", CA: ca, Cert: cert, Key: key}
-	for i, h := range managers {
-		addr := "127.0.0.1:0" // no program can listen there
-		if h != nil {
-			server := httptest.NewUnstartedServer(h)
-			server.TLS, _ = authority.ServerTLS([]string{"127.0.0.1"}, now)
-			server.StartTLS()
-			t.Cleanup(server.Close)
-			addr = server.Listener.Addr().String()
-		}
+	secure, _ := authority.ServerTLS([]string{"127.0.0.1"}, now)
+	for i, addr := range serve(secure) {
 		f.Managers = append(f.Managers, access.Manager{Name: fmt.Sprint("node", i+1), Addr: addr})
 	}
+
 	text, err := f.Encode()
 	path := filepath.Join(t.TempDir(), "ada.access")
 	if err != nil || os.WriteFile(path, text, 0o600) != nil {

@@ -68,7 +68,8 @@ func measureRoundTrips(b *testing.B, w *world) (rows table) {
 			}
 			countTrips(status, "meshswarm status", serviceNames("", count)...)
 			countTrips(ps, "meshswarm ps", serviceNames(stack+"_", count)...)
-			countTrips(logs, "meshswarm logs --tail 10 "+stack, serviceNames("hello from ", count)...)
+			countTrips(logs, fmt.Sprint("meshswarm logs --tail ", count, " ", stack),
+				serviceNames("hello from ", count)...)
 			countTrips(remove, "meshswarm stack rm "+stack)
 
 			if left := c.onServer(b, "meshswarm service ls -q"); left != "" {

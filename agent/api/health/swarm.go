@@ -29,6 +29,17 @@ type Lists interface {
 	TaskList(context.Context, swarm.TaskListOptions) ([]swarm.Task, error)
 }
 
+// Reads returns the requests of Read, to send them ahead.
+func Reads(lists Lists, manager api.Client) []api.Read {
+	return []api.Read{
+		api.ReadingWith(lists.NodeList, swarm.NodeListOptions{}),
+		api.ReadingWith(lists.ServiceList, swarm.ServiceListOptions{Status: true}),
+		api.ReadingWith(lists.TaskList, swarm.TaskListOptions{}),
+		api.Reading(manager.Runs),
+		api.Reading(manager.Stats),
+	}
+}
+
 // Read asks a manager for a Swarm. A caller that has recent statistics passes them, any other nil.
 func Read(ctx context.Context, lists Lists, manager api.Client, stats *api.Stats) (s Swarm, err error) {
 	if s.Nodes, err = lists.NodeList(ctx, swarm.NodeListOptions{}); err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
-	"strconv"
 
 	"github.com/docker/docker/api/server/httputils"
 
@@ -268,39 +267,6 @@ func noteSecrets(v state.View, d *state.Deploy) {
 			}
 		}
 	}
-}
-
-// deployProgress returns the progress of one deploy, for clients that poll it.
-func (r request) deployProgress() (any, error) {
-	query := r.URL.Query()
-	number, err := strconv.ParseUint(query.Get(api.ParamNumber), 10, 31)
-	if err != nil {
-		return nil, apierr.Invalid("the parameter %s must be the number of a deploy", api.ParamNumber)
-	}
-	if number == 0 {
-		return api.DeployProgress{}, nil
-	}
-	from, err := strconv.ParseUint(cmp.Or(query.Get(api.ParamFrom), "0"), 10, 31)
-	if err != nil {
-		return nil, apierr.Invalid("the parameter %s must be the index of a message", api.ParamFrom)
-	}
-	history := r.view.Deploys(r.object)
-	for _, d := range history {
-		if d.Number != int(number) || d.Run == nil {
-			continue
-		}
-		var sw *deploy.Swarm
-		if query.Has(api.ParamServices) {
-			sw = r.stackView(r.view, r.object)
-		}
-		p := deploy.Progress(d, sw, int(from))
-		if newest := history[len(history)-1]; newest != d {
-			p.Newer = newest.Number
-		}
-		return p, nil
-	}
-	return nil, apierr.NotFound("stack %s has no deploy %d: it has been removed, or newer deploys have replaced it",
-		r.object, number)
 }
 
 // FailedDeploys returns each stack's last deploy if it failed and none of the stack's services has changed since. It

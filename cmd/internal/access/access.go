@@ -244,7 +244,7 @@ const openingTime = 5 * time.Second
 
 // tryManagers connects to each manager with a new access file, and warns about those that do not answer from here.
 func tryManagers(ctx context.Context, p *command.Program, f *access.File) {
-	all, err := command.ManagerEndpoints(f)
+	all, err := p.ManagerEndpoints(f)
 	if err != nil {
 		fmt.Fprintf(p.Err, "warning: %v\n", err)
 		return

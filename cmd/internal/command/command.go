@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"slices"
 	"strings"
 
@@ -24,6 +25,7 @@ type Program struct {
 	Host, Context string
 	failover      failover
 	machines      machines
+	spares        spares
 	current       currentSwarm
 	// Commands returns the commands at the top of the tree.
 	Commands func(*Program) []*cli.Command
@@ -31,6 +33,8 @@ type Program struct {
 	Manager *client.Client
 	// Laptop is set in a binary that has no node, and so no default socket.
 	Laptop bool
+	// DialTCP, if set, replaces the network on the way to the managers of an access file. Tests set it.
+	DialTCP func(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // StatusError is an error with its own exit code. If Err is nil, nothing is printed, because the command has already
@@ -125,6 +129,7 @@ func group(c *cli.Context) error {
 // Run executes a command line, whose first word is the name of the binary.
 func (p *Program) Run(ctx context.Context, args []string) error {
 	defer p.machines.close()
+	defer p.spares.close()
 	app := p.App()
 	args, err := Arrange(app, args)
 	if err != nil {

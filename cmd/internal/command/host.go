@@ -24,6 +24,9 @@ import (
 // dialTimeout limits a TCP connection with its handshake.
 const dialTimeout = 10 * time.Second
 
+// maxKeptConns limits the idle connections to a node on another machine.
+const maxKeptConns = 32
+
 type dialFunc func(ctx context.Context) (net.Conn, error)
 
 // endpoint is one node that --host or --context names.
@@ -34,6 +37,9 @@ type endpoint struct {
 	login string
 	// dial returns a connection that is ready for HTTP. If it is nil, Docker's client dials by itself.
 	dial dialFunc
+	// mayBeEngine is set for a context that meshswarm has not made. Its version of the API has to be negotiated, which
+	// takes a round trip. All supported nodes serve the version of this binary.
+	mayBeEngine bool
 }
 
 // unreachableError says why a node on another machine cannot be used. It hides its cause, which Docker's client would
@@ -45,20 +51,21 @@ func (e *unreachableError) Error() string { return e.text }
 // Client returns a client for the node. If there are several managers, it uses the first that answers. It does not
 // connect yet, except to ask whether the user of an access file may run a command that changes something.
 func (p *Program) Client() (*client.Client, error) {
-	if p.Manager != nil {
-		return p.Manager, nil
-	}
-	node, err := p.newClient()
+	node, err := p.uncheckedClient()
 	if err != nil {
 		return nil, err
 	}
-	if err := p.checkRole(node); err != nil {
+	if err := p.checkRole(context.Background(), node); err != nil {
 		return nil, err
 	}
 	return node, nil
 }
 
-func (p *Program) newClient() (*client.Client, error) {
+func (p *Program) uncheckedClient() (*client.Client, error) {
+	if p.Manager != nil {
+		return p.Manager, nil
+	}
+
 	all, err := p.endpoints()
 	switch {
 	case err != nil:
@@ -114,7 +121,7 @@ func (p *Program) endpoints() ([]endpoint, error) {
 	case p.Laptop && cmp.Or(p.Host, os.Getenv(HostEnv)) == "":
 		one = endpoint{host: "tcp://no-swarm", dial: p.dialNoSwarm}
 	case !strings.Contains(host, "://"):
-		return fileEndpoints(host)
+		return p.fileEndpoints(host)
 	default:
 		one, err = p.hostEndpoint(host)
 	}
@@ -163,7 +170,7 @@ func (p *Program) hostEndpoint(host string) (endpoint, error) {
 }
 
 // fileEndpoints returns the managers in an access file.
-func fileEndpoints(path string) ([]endpoint, error) {
+func (p *Program) fileEndpoints(path string) ([]endpoint, error) {
 	f, err := ReadAccessFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("use host %q: there is no such file: name a socket (unix:///run/meshswarm/"+
@@ -172,18 +179,18 @@ func fileEndpoints(path string) ([]endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ManagerEndpoints(f)
+	return p.ManagerEndpoints(f)
 }
 
 // ManagerEndpoints returns the managers of an access file.
-func ManagerEndpoints(f *access.File) ([]endpoint, error) {
+func (p *Program) ManagerEndpoints(f *access.File) ([]endpoint, error) {
 	secure, err := access.ClientTLS(f.CA, f.Cert, f.Key)
 	if err != nil {
 		return nil, err
 	}
 	var all []endpoint
 	for _, m := range f.Managers {
-		all = append(all, tlsEndpoint(m.Addr, secure))
+		all = append(all, p.tlsEndpoint(m.Addr, secure))
 	}
 	return all, nil
 }
@@ -203,13 +210,14 @@ func ReadAccessFile(path string) (*access.File, error) {
 }
 
 // tlsEndpoint is the node at host:port.
-func tlsEndpoint(addr string, secure *tls.Config) endpoint {
+func (p *Program) tlsEndpoint(addr string, secure *tls.Config) endpoint {
 	if secure.ServerName == "" {
 		secure = secure.Clone()
 		secure.ServerName, _, _ = net.SplitHostPort(addr) // a bad address fails the dial
 	}
-	return endpoint{host: "tcp://" + addr, dial: func(ctx context.Context) (net.Conn, error) {
-		conn, err := dialTLS(ctx, addr, secure)
+
+	dial := func(ctx context.Context) (net.Conn, error) {
+		conn, err := p.dialTLS(ctx, addr, secure)
 		var foreign *tls.CertificateVerificationError
 		switch {
 		case err == nil:
@@ -224,20 +232,33 @@ func tlsEndpoint(addr string, secure *tls.Config) endpoint {
 				"all access was removed since: %v", addr, foreign.Err)}
 		}
 		return nil, &unreachableError{fmt.Sprintf("no manager answers at %s: %v", addr, err)}
-	}}
+	}
+	return endpoint{host: "tcp://" + addr, dial: p.spares.dialer(addr, probesOverTLS, dial)}
 }
 
 func (e endpoint) client() (*client.Client, error) {
 	if e.dial == nil {
 		return DialHost(e.host)
 	}
+
 	transport := &http.Transport{
-		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dial(ctx) },
-		IdleConnTimeout: 30 * time.Second,
+		DialContext:         func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dial(ctx) },
+		IdleConnTimeout:     30 * time.Second,
+		MaxIdleConnsPerHost: maxKeptConns,
 	}
-	return newClient(client.WithHost(e.host), client.WithAPIVersionNegotiation(),
+	options := []client.Opt{
+		client.WithHost(e.host), client.WithUserAgent(userAgent()),
 		client.WithHTTPClient(&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}),
-		client.WithUserAgent(userAgent()))
+	}
+	if e.mayBeEngine {
+		options = append(options, client.WithAPIVersionNegotiation())
+	}
+
+	node, err := newClient(options...)
+	if err != nil {
+		return nil, err
+	}
+	return node, api.MarkRemote(node)
 }
 
 // newClient returns a client of Docker's that keeps the marks of a node's errors (api.CollectErrors).

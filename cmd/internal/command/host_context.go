@@ -91,5 +91,8 @@ func (p *Program) contextEndpoint(name string) (endpoint, error) {
 		return endpoint{}, fmt.Errorf("read docker context %q: %w", name, err)
 	}
 	secure.InsecureSkipVerify = at.SkipTLSVerify
-	return tlsEndpoint(addr, secure), nil
+
+	node := p.tlsEndpoint(addr, secure)
+	node.mayBeEngine = len(c.Metadata.Managers) == 0
+	return node, nil
 }

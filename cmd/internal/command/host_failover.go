@@ -26,6 +26,9 @@ const (
 	builderPatience = 10 * time.Second
 	// nextLoginAfter is the ssh option that limits the wait for one machine if there are others to try.
 	nextLoginAfter = "ConnectTimeout=8"
+
+	// The connections that Probe and checkManager use.
+	probesOverTLS, probesOverSSH = 1, 2
 )
 
 // failover keeps a command at one of several managers for as long as that one accepts connections: some requests are
@@ -33,13 +36,17 @@ const (
 type failover struct {
 	mu     sync.Mutex
 	chosen *endpoint
+	// choosing is the search in progress, or nil.
+	choosing *choice
 	// failed is the ssh address of the manager that was last passed over.
 	failed string
 }
 
-// PassOverManager makes the next connection choose a manager again, for a command whose manager has stopped answering.
-// A frozen manager still accepts connections.
-func (p *Program) PassOverManager() {
+// PassOverManager makes a client's next request choose a manager again, for a command whose manager has stopped
+// answering. A frozen manager still accepts connections.
+func (p *Program) PassOverManager(node *client.Client) {
+	_ = node.Close() // only its idle connections
+
 	f := &p.failover
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,14 +73,65 @@ func (f *failover) dial(ctx context.Context, choose func() (*endpoint, error)) (
 			return conn, nil
 		}
 	}
-	e, err := choose()
+
+	e, err := f.replace(ctx, e, choose)
 	if err != nil {
 		return nil, err
 	}
-	f.mu.Lock()
-	f.chosen = e
-	f.mu.Unlock()
 	return e.dial(ctx)
+}
+
+// replace returns the manager to use instead of old, which may be nil. Concurrent calls share one choice.
+func (f *failover) replace(ctx context.Context, old *endpoint, choose func() (*endpoint, error)) (*endpoint, error) {
+	f.mu.Lock()
+	chosen, c := f.chosen, f.choosing
+	isReplaced := chosen != nil && chosen != old
+	begins := c == nil && !isReplaced
+	if begins {
+		c = &choice{done: make(chan struct{})}
+		f.choosing = c
+	}
+	f.mu.Unlock()
+
+	if isReplaced {
+		return chosen, nil
+	}
+	if begins {
+		c.manager, c.err = choose()
+		c.isAbandoned = ctx.Err() != nil
+		f.finish(c)
+		return c.manager, c.err
+	}
+
+	select {
+	case <-c.done:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if c.isAbandoned {
+		return f.replace(ctx, old, choose)
+	}
+	return c.manager, c.err
+}
+
+func (f *failover) finish(c *choice) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if c.err == nil {
+		f.chosen = c.manager
+	}
+	f.choosing = nil
+	close(c.done)
+}
+
+// choice is one search for a manager. Its fields may be read when done is closed.
+type choice struct {
+	done    chan struct{}
+	manager *endpoint
+	err     error
+	// isAbandoned is set if the request that began the search has ended.
+	isAbandoned bool
 }
 
 // firstAnswering returns the first manager that admits the caller. A manager that is cut off from the others does not.
@@ -174,11 +232,7 @@ func firstManager(ctx context.Context, swarmID string, all []endpoint) (_ int, p
 		if err != nil {
 			return 0, nil, err
 		}
-		ping, err := node.Ping(ctx)
-		isManager := err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable
-		if isManager && swarmID != "" {
-			err = e.checkSwarm(ctx, node, swarmID)
-		}
+		isManager, err := e.checkManager(ctx, node, swarmID)
 		node.Close()
 		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
 			err = unreachable
@@ -232,14 +286,27 @@ func (p *Program) OtherManager(ctx context.Context, account, swarmID, nodeID str
 		"one to the context with `meshswarm node add ssh://user@manager`")
 }
 
-// checkSwarm returns an error unless the manager belongs to the swarm swarmID. It needs no leader.
-func (e endpoint) checkSwarm(ctx context.Context, node *client.Client, swarmID string) error {
+// checkManager reports whether the node is a manager, and fails for one of another swarm than swarmID, unless that is
+// empty. It needs no leader.
+func (e endpoint) checkManager(ctx context.Context, node *client.Client, swarmID string) (isManager bool, _ error) {
+	ctx, stop := api.WithReadAhead(ctx)
+	defer stop()
+	if swarmID != "" {
+		api.ReadAhead(ctx, node, api.Reading(node.Info))
+	}
+
+	ping, err := node.Ping(ctx)
+	isManager = err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable
+	if !isManager || swarmID == "" {
+		return isManager, err
+	}
+
 	info, err := node.Info(ctx)
 	if err == nil && pointer.Value(info.Swarm.Cluster).ID != swarmID {
-		return fmt.Errorf("the node at %s is in another swarm now: name this context's managers with `meshswarm "+
-			"context create`", e.login)
+		return false, fmt.Errorf("the node at %s is in another swarm now: name this context's managers with "+
+			"`meshswarm context create`", e.login)
 	}
-	return err
+	return true, err
 }
 
 // preferManager moves an address to the front of a context, so that later commands do not wait for a dead machine.
@@ -273,6 +340,8 @@ func (e endpoint) Probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer node.Close()
+
 	answer, err := api.New(node).Open(ctx, api.RouteSelf.Request(), nil)
 	var unreachable *unreachableError
 	switch {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -101,12 +102,8 @@ func resolveSettings(ctx context.Context, settings string) netip.AddrPort {
 
 // sshSettings returns the settings that ssh would use for a host, in lower case.
 func sshSettings(host string) (string, error) {
-	args, err := sshArgs(host, []string{"-G"}, []string{"true"})
-	if err != nil {
-		return "", err
-	}
-	settings, err := exec.Command("ssh", args...).Output()
-	return strings.ToLower(string(settings)), err
+	settings, err := askSSH(host, nil, "")
+	return strings.ToLower(settings), err
 }
 
 // ParseSSH checks an address of the form ssh://[user@]machine[:port][/path/to/socket].
@@ -175,10 +172,18 @@ func startSSH(host string, options, words []string) (*Login, error) {
 		return nil, err
 	}
 	defer stdout.Close()
+	said, stderr, err := os.Pipe()
+	if err != nil {
+		in.Close()
+		out.Close()
+		return nil, err
+	}
+	defer stderr.Close()
+
 	ctx, stop := context.WithCancel(context.Background())
 	l := &Login{host: host, in: in, out: out, stop: stop, ended: make(chan struct{})}
 	cmd := exec.CommandContext(ctx, "ssh", args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &l.said
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, stderr
 	cmd.Cancel = func() error {
 		// At a prompt for a password, ssh has to restore the terminal. Windows has no such signal.
 		if cmd.Process.Signal(syscall.SIGTERM) != nil {
@@ -186,18 +191,37 @@ func startSSH(host string, options, words []string) (*Login, error) {
 		}
 		return nil
 	}
-	cmd.WaitDelay = time.Second // a ControlMaster that stays may keep the standard error open
+	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
+		said.Close()
 		close(l.ended)
 		l.Close()
 		return nil, fmt.Errorf("start ssh: %w: install the OpenSSH client", err)
 	}
-	go func() {
-		defer close(l.ended)
-		_ = cmd.Wait() // the code says it all
-		l.code = cmd.ProcessState.ExitCode()
-	}()
+	go l.wait(ctx, cmd, said)
 	return l, nil
+}
+
+// wait collects the standard error and the exit code of ssh. ctx ends with Close.
+func (l *Login) wait(ctx context.Context, cmd *exec.Cmd, stderr *os.File) {
+	defer close(l.ended)
+	collected := make(chan struct{})
+	go func() {
+		defer close(collected)
+		_, _ = io.Copy(&l.said, stderr)
+	}()
+
+	_ = cmd.Wait() // the code says it all
+	l.code = cmd.ProcessState.ExitCode()
+
+	// A ControlMaster keeps the standard error open, at least until the server has confirmed the session's end.
+	select {
+	case <-collected:
+	case <-ctx.Done():
+	case <-time.After(time.Second):
+	}
+	stderr.Close()
+	<-collected
 }
 
 // Failure says in one sentence why the login has ended. Call it after a read has failed.

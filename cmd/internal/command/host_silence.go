@@ -17,10 +17,10 @@ import (
 const maxSilence = 30 * time.Second
 
 // dialTLS returns a connection after its handshake.
-func dialTLS(ctx context.Context, addr string, secure *tls.Config) (net.Conn, error) {
+func (p *Program) dialTLS(ctx context.Context, addr string, secure *tls.Config) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	plain, err := dialWatched(ctx, addr, maxSilence)
+	plain, err := p.dialTCP(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -30,6 +30,13 @@ func dialTLS(ctx context.Context, addr string, secure *tls.Config) (net.Conn, er
 		return nil, err
 	}
 	return conn, nil
+}
+
+func (p *Program) dialTCP(ctx context.Context, addr string) (net.Conn, error) {
+	if p.DialTCP != nil {
+		return p.DialTCP(ctx, addr)
+	}
+	return dialWatched(ctx, addr, maxSilence)
 }
 
 // dialWatched returns a TCP connection that fails when the other machine has been silent for limit.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -82,7 +83,8 @@ func (ms *machines) close() {
 // sshEndpoint is the node at an ssh address.
 func (p *Program) sshEndpoint(host string, options func() []string) (endpoint, error) {
 	_, err := ParseSSH(host)
-	return endpoint{host: sshHost, login: host, dial: p.machines.get(host, options).dial}, err
+	dial := p.spares.dialer(host, probesOverSSH, p.machines.get(host, options).dial)
+	return endpoint{host: sshHost, login: host, dial: dial}, err
 }
 
 // sshHost is the placeholder host in HTTP requests that go over ssh.
@@ -158,18 +160,50 @@ func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
 	case time.Since(m.failedAt) < loginPause:
 		return nil, nil, m.failure
 	}
+
+	err := m.logIn(ctx)
+	if err != nil && ctx.Err() == nil {
+		m.failure, m.failedAt = err, time.Now()
+	}
+	return m.login, m.session, err
+}
+
+// logIn starts the far end, if possible over the connection that an earlier command has kept.
+func (m *machine) logIn(ctx context.Context) error {
+	options := m.options()
+	socket := controlSocket(m.host, options)
+	if socket == "" {
+		return m.startFarEnd(ctx, options)
+	}
+
+	options = append(options, keepOptions(socket)...)
+	if _, err := os.Stat(socket); err != nil {
+		return m.startFarEnd(ctx, options)
+	}
+
+	try, cancel := context.WithTimeout(ctx, keptPatience)
+	defer cancel()
+	err := m.startFarEnd(try, options)
+	if err == nil || try.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+
+	// The kept connection is dead, as after a change of network. No request has been sent over it.
+	_ = os.Remove(socket) // otherwise ssh notices that by itself
+	return m.startFarEnd(ctx, options)
+}
+
+func (m *machine) startFarEnd(ctx context.Context, options []string) error {
 	words := []string{"sh", "-c", remoteScript, "sh"}
 	if spec, _ := ParseSSH(m.host); strings.Trim(spec.Path, "/") != "" {
 		words = append(words, "--host", "unix://"+spec.Path)
 	}
-	l, err := startSSH(m.host, m.options(), append(words, strings.Fields(FarEnd)...))
-	if err == nil {
-		err = m.adopt(ctx, l)
+
+	l, err := startSSH(m.host, options, append(words, strings.Fields(FarEnd)...))
+	if err != nil {
+		return err
 	}
-	if err != nil && ctx.Err() == nil {
-		m.failure, m.failedAt = err, time.Now()
-	}
-	return l, m.session, err
+	return m.adopt(ctx, l)
 }
 
 // adopt waits for the greeting of the remote `dial-stdio`, and makes the login the shared one. It closes the login

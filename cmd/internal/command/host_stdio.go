@@ -36,6 +36,7 @@ func streamsConfig() *yamux.Config {
 	// sooner, so this timeout serves to end the far end.
 	c.ConnectionWriteTimeout = 2 * time.Minute
 	c.MaxStreamWindowSize = 4 << 20
+	c.InitialStreamWindowSize = c.MaxStreamWindowSize // or a long list would take several round trips
 	return c
 }
 

@@ -14,14 +14,18 @@ import (
 
 // checkRole refuses a command that changes something, if the user of an access file may not run it. It also warns if
 // that access ends soon.
-func (p *Program) checkRole(node *client.Client) error {
+func (p *Program) checkRole(ctx context.Context, node *client.Client) error {
+	if p.Manager != nil {
+		return nil
+	}
+
 	command, address := p.current.command, p.Address()
 	isAccessFile := !strings.Contains(address, "://") || (p.ContextName() != "" && strings.HasPrefix(address, "tcp://"))
 	if !p.current.changes || !isAccessFile || api.MayRun(api.RoleViewer, command) {
 		return nil
 	}
 	p.current.checkRole.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		who, err := api.New(node).Self(ctx)
 		if unreachable, ok := errors.AsType[*unreachableError](err); ok {

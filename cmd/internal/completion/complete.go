@@ -18,6 +18,9 @@ import (
 // Timeout limits how long the shell waits after the tab key for a node that does not answer. Only tests change it.
 var Timeout = 2 * time.Second
 
+// loginTime is added to Timeout over ssh, where the first request comes after about twelve round trips.
+const loginTime = 4 * time.Second
+
 // CompleteCommand is what the scripts of `completion` call. It prints a line "WORD\tDESCRIPTION" for each word that may
 // come at the end of a command line, or ":files" for a file name. It never fails: no completion is not an error.
 func CompleteCommand(p *command.Program) *cli.Command {
@@ -34,11 +37,9 @@ func CompleteCommand(p *command.Program) *cli.Command {
 			if len(words) == 0 {
 				words = []string{""}
 			}
-			ctx, cancel := context.WithTimeout(c.Context, Timeout)
-			defer cancel()
 			app := p.App()
 			point := newCursor(app, words)
-			for _, o := range point.candidates(ctx, p) {
+			for _, o := range point.candidates(c.Context, p) {
 				fmt.Fprintf(p.Out, "%s\t%s\n", o.word, o.help)
 			}
 			return nil

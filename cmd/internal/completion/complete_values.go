@@ -140,6 +140,14 @@ func names(ctx context.Context, p *command.Program, kind string) (all []candidat
 		return nil
 	}
 	defer func() { _ = node.Close() }()
+
+	limit := Timeout
+	if strings.HasPrefix(p.Address(), "ssh://") {
+		limit += loginTime
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
 	list, ok := map[string]func(context.Context, *client.Client) ([]candidate, error){
 		"SERVICE": serviceNames, "NODE": nodeNames, "NETWORK": networkNames, "VOLUME": volumeNames, "STACK": stackNames,
 		"secret": secretNames, "config": configNames, "notify": webhookNames, "HOST": hostNames,

@@ -97,13 +97,31 @@ func Depends(p *compose.Project) bool {
 	})
 }
 
+// Reads returns the first requests of Ask if a project Depends on the swarm, to send them ahead.
+func Reads(manager *client.Client, p *compose.Project) []api.Read {
+	if !Depends(p) {
+		return nil
+	}
+
+	reads := []api.Read{api.ReadingWith(manager.NodeList, swarm.NodeListOptions{})}
+	if len(p.Binds) == 0 {
+		return reads
+	}
+	return append(reads, api.ReadingWith(api.New(manager).Volumes, filters.Args{}),
+		api.ReadingWith(manager.SecretList, swarm.SecretListOptions{Filters: stackFilter(p)}))
+}
+
+func stackFilter(p *compose.Project) filters.Args {
+	return filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))
+}
+
 // Ask reads the swarm's state from a manager, and asks all nodes.
 func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swarm, error) {
 	own := api.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	s.volumeNodes, s.volumeHolders = map[string]string{}, map[string][]string{}
 	s.updated = map[string]time.Time{}
-	ofStack := filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))
+	ofStack := stackFilter(p)
 	services, err := manager.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack})
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/spelling"
@@ -28,13 +29,27 @@ type noSuchServiceError struct{ text string }
 
 func (e *noSuchServiceError) Error() string { return e.text }
 
+// inStacks returns the options that list the services of all stacks.
+func inStacks() swarm.ServiceListOptions {
+	return swarm.ServiceListOptions{Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack))}
+}
+
+// nameLookups returns the requests that tell whether a name is that of a service, a task, or something in Compose.
+func nameLookups(node *client.Client, name string) []api.Read {
+	return []api.Read{
+		func(ctx context.Context) {
+			_, _, _ = node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
+		},
+		func(ctx context.Context) { _, _, _ = node.TaskInspectWithRaw(ctx, name) },
+		api.ReadingWith(node.ServiceList, inStacks()),
+	}
+}
+
 // servicesMeant returns the services that a name stands for in Compose, sorted: all services of the stack with that
 // name, or else the services named STACK_name.
 func servicesMeant(ctx context.Context, node *client.Client, name string) (names []string, stack bool) {
 	// Without the list, the caller's error stands.
-	all, _ := node.ServiceList(ctx, swarm.ServiceListOptions{
-		Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack)),
-	})
+	all, _ := node.ServiceList(ctx, inStacks())
 	var members []string
 	for _, s := range all {
 		switch of := s.Spec.Labels[compose.LabelStack]; {

@@ -138,7 +138,8 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 	}
 	found := false
 	printer := logview.Printer{
-		Out: out, Err: s.p.Err, PassOver: s.p.PassOverManager, CursorFile: s.o.cursorFile, Endless: s.o.all,
+		Out: out, Err: s.p.Err, CursorFile: s.o.cursorFile, Endless: s.o.all,
+		PassOver: func() { s.p.PassOverManager(s.node) },
 		Format: func(to []byte, l logs.Line) []byte {
 			found = true
 			return format(to, l)
@@ -193,6 +194,9 @@ func (s *logSearch) flagOfSearches() string {
 // resolve narrows the query to what a name stands for: a service, a task or a stack, even a removed one whose logs
 // remain.
 func (s *logSearch) resolve(ctx context.Context, name string) error {
+	ctx, stop := s.p.ReadAhead(ctx, s.node, nameLookups(s.node, name)...)
+	defer stop()
+
 	err := s.resolveService(ctx, name)
 	if errdefs.IsNotFound(err) {
 		err = s.resolveTask(ctx, name)

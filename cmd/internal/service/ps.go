@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"time"
 
 	"github.com/docker/cli/cli/command/formatter"
-	"github.com/docker/cli/cli/command/idresolver"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
@@ -17,6 +17,7 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -55,6 +56,12 @@ const (
 func servicesTasks(
 	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags, names []string, loose bool,
 ) error {
+	byID, byName := serviceFilters(names)
+	ctx, stop := p.ReadAhead(ctx, node, append(nameReads(node, list),
+		api.ReadingWith(node.ServiceList, byID), api.ReadingWith(node.ServiceList, byName),
+		api.ReadingWith(node.ServiceList, inStacks()))...)
+	defer stop()
+
 	filter := list.Filter.Value()
 	if err := ResolveNodeFilter(ctx, node, filter); err != nil {
 		return err
@@ -82,16 +89,12 @@ func servicesTasks(
 func findServices(
 	ctx context.Context, p *command.Program, node *client.Client, names []string, loose bool,
 ) (ids []string, missing []error, err error) {
-	byID, byName := filters.NewArgs(), filters.NewArgs()
-	for _, name := range names {
-		byID.Add("id", name)
-		byName.Add("name", name)
-	}
-	withID, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: byID})
+	byID, byName := serviceFilters(names)
+	withID, err := node.ServiceList(ctx, byID)
 	if err != nil {
 		return nil, nil, err
 	}
-	withName, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: byName})
+	withName, err := node.ServiceList(ctx, byName)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -116,6 +119,16 @@ func findServices(
 		ids = append(ids, id)
 	}
 	return ids, missing, nil
+}
+
+// serviceFilters returns the options that list the services whose IDs or names begin with one of names.
+func serviceFilters(names []string) (byID, byName swarm.ServiceListOptions) {
+	byID.Filters, byName.Filters = filters.NewArgs(), filters.NewArgs()
+	for _, name := range names {
+		byID.Filters.Add("id", name)
+		byName.Filters.Add("name", name)
+	}
+	return byID, byName
 }
 
 // matchService returns the ID of a service. A name as in Compose (servicesMeant) is not the beginning of an ID.
@@ -165,17 +178,14 @@ func PrintTasks(
 	if list.Quiet {
 		list.NoTrunc = true
 	}
-	names := idresolver.New(node, list.NoResolve)
+	var names map[string]string
+	if len(tasks) > 0 && !list.NoResolve {
+		names = namesByID(ctx, p, node, list)
+	}
+
 	rows := make([]taskRow, len(tasks))
 	for i, t := range tasks {
-		service, err := names.Resolve(ctx, swarm.Service{}, t.ServiceID)
-		if err != nil {
-			return err
-		}
-		host, err := names.Resolve(ctx, swarm.Node{}, t.NodeID)
-		if err != nil {
-			return err
-		}
+		service, host := cmp.Or(names[t.ServiceID], t.ServiceID), cmp.Or(names[t.NodeID], t.NodeID)
 		rows[i] = taskRow{t: t, trunc: !list.NoTrunc, node: host, name: service + "." + taskSuffix(&t)}
 	}
 	sort.SliceStable(rows, func(i, j int) bool {
@@ -199,6 +209,36 @@ func PrintTasks(
 		"Ports":        formatter.PortsHeader,
 	}}}
 	return output.Table(out, header, rows, func(r taskRow) formatter.SubContext { return &r })
+}
+
+// nameReads returns the requests of namesByID, if the output needs them.
+func nameReads(node *client.Client, list *command.ListFlags) []api.Read {
+	if list.NoResolve {
+		return nil
+	}
+	return []api.Read{
+		api.ReadingWith(node.ServiceList, swarm.ServiceListOptions{}),
+		api.ReadingWith(node.NodeList, swarm.NodeListOptions{}),
+	}
+}
+
+// namesByID returns the names of all services and nodes. It leaves out a list that it does not get.
+func namesByID(
+	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags,
+) map[string]string {
+	ctx, stop := p.ReadAhead(ctx, node, nameReads(node, list)...)
+	defer stop()
+
+	names := map[string]string{}
+	services, _ := node.ServiceList(ctx, swarm.ServiceListOptions{})
+	for _, s := range services {
+		names[s.ID] = s.Spec.Name
+	}
+	nodes, _ := node.NodeList(ctx, swarm.NodeListOptions{})
+	for _, n := range nodes {
+		names[n.ID] = cmp.Or(n.Spec.Name, n.Description.Hostname)
+	}
+	return names
 }
 
 func indentPredecessors(rows []taskRow) {
@@ -297,14 +337,20 @@ func PsAllCommand(p *command.Program) *cli.Command {
 				filter.Add("desired-state", "running")
 				filter.Add("desired-state", "ready") // a crashing service's tasks mostly wait in this state
 			}
-			if err := ResolveNodeFilter(c.Context, node, filter); err != nil {
+
+			reads := nameReads(node, &list)
+			p.ExpectConnections(len(reads) + 1)
+			ctx, stop := p.ReadAhead(c.Context, node, reads...)
+			defer stop()
+
+			if err := ResolveNodeFilter(ctx, node, filter); err != nil {
 				return err
 			}
-			tasks, err := node.TaskList(c.Context, swarm.TaskListOptions{Filters: filter})
+			tasks, err := node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
 			if err != nil {
 				return err
 			}
-			return PrintTasks(c.Context, p, node, &list, tasks)
+			return PrintTasks(ctx, p, node, &list, tasks)
 		}),
 	}
 }

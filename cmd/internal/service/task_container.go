@@ -34,6 +34,9 @@ type runningTask struct {
 // taskContainer is the name of the task's container in these requests.
 const taskContainer = "task"
 
+// engineConnections is how many connections a TaskEngine needs: one for requests, and one for a command's streams.
+const engineConnections = 2
+
 // findReplicas returns the service of a name such as "web" or "web.2", and what follows the service's own name.
 func findReplicas(ctx context.Context, node *client.Client, name string) (_ swarm.Service, place string, _ error) {
 	service, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
@@ -52,6 +55,11 @@ type notRunningError struct{ error }
 func findTasks(
 	ctx context.Context, p *command.Program, node *client.Client, typed string,
 ) (_ []runningTask, name string, _ error) {
+	lookups := nameLookups(node, typed)
+	p.ExpectConnections(len(lookups) + engineConnections)
+	ctx, stop := p.ReadAhead(ctx, node, lookups...)
+	defer stop()
+
 	tasks, err := runningTasks(ctx, node, typed)
 	if _, isUnknown := errors.AsType[*noSuchServiceError](err); !isUnknown {
 		return tasks, typed, err

@@ -42,6 +42,8 @@ type imageChoices struct {
 	byService, byName map[string]*buildable
 	// tags caches the answers of registries.
 	tags map[string]*service.Tag
+	// logins caches the results of loginFor.
+	logins map[string]string
 }
 
 func (c *imageChoices) addBuildable(s *compose.Service, source imageSource, deployed string) {

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -23,6 +24,7 @@ func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Comm
 	o := Options{Resolve: ResolveAlways}
 	var wait bool
 	detach := true // as in Docker, but it counts only if it is given
+	reads := func(c *cli.Context, node *client.Client) []api.Read { return deployReads(node, c.Args().First()) }
 	return &cli.Command{
 		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files",
 		ArgsUsage: "[STACK] [SERVICE...]",
@@ -51,7 +53,7 @@ The leader carries out the deploy, so Ctrl-C only stops watching. The exit code 
 					"tasks, or no limit on a terminal)"),
 			flags.Bool(&o.auth, "with-registry-auth", "Give the nodes your logins for the images' registries"),
 		),
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+		Action: p.OnNodeReading(0, reads, func(c *cli.Context, node *client.Client) error {
 			for _, arg := range c.Args().Slice() {
 				if isComposeFile(arg) {
 					return command.UsageError(c.Command.HelpName,

@@ -26,7 +26,8 @@ const scriptTimeout = time.Hour
 const longSilence = 5 * time.Second
 
 // asking is the backoff between two polls of a deploy while nothing happens. The pause is longer, up to converge.Poll,
-// if a poll is slow, because the stack is large or the node is far away or busy.
+// if even the fastest poll is slow, because the stack is large or the node is far away. The leader also holds a poll
+// until it has news (api.SeenHeader), unless it is of 0.6.
 var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 50 * time.Millisecond}
 
 // progressFunc returns the state of a deploy, with its messages from an index on.
@@ -94,7 +95,7 @@ func (plan *stackPlan) follow(ctx context.Context, first api.DeployProgress, pro
 		_ = plan.node.Close() // only its idle connections, which go to the same manager
 	})
 
-	var took time.Duration
+	var fastest time.Duration
 	var tasksTimer *time.Timer
 	heard := time.Now()
 	for quiet := 0; !f.hasSeenEnough(); quiet++ {
@@ -103,13 +104,15 @@ func (plan *stackPlan) follow(ctx context.Context, first api.DeployProgress, pro
 			defer tasksTimer.Stop()
 		}
 
-		pause := max(asking.Pause(quiet), min(10*took, converge.Poll))
+		pause := max(asking.Pause(quiet), min(10*fastest, converge.Poll))
 		if ctxtime.Sleep(watch, pause) != nil {
 			return f.leave(context.Cause(watch))
 		}
 		asked := time.Now()
 		p, err := progress(watch, f.told, !plan.o.Detach)
-		took = time.Since(asked)
+		if took := time.Since(asked); fastest == 0 || took < fastest {
+			fastest = took
+		}
 		switch {
 		case watch.Err() != nil:
 		case converge.Hiccup(err, heard):

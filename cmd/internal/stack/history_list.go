@@ -49,7 +49,10 @@ func historyCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			history, have, err := readDeploys(c.Context, node, name)
+			ctx, stop := p.ReadAhead(c.Context, node, stateReads(node, name)...)
+			defer stop()
+
+			history, have, err := readDeploys(ctx, node, name)
 			if err != nil {
 				return err
 			}

@@ -43,8 +43,7 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	}
 
 	built := plan.o.sourceOf(s) == fromBuild // only in a dry run, which builds nothing
-	resolves := plan.o.Resolve == ResolveAlways || (plan.o.Resolve == resolveChanged && !user.Unchanged)
-	if resolves && !pinned && !built {
+	if plan.o.resolves(user.Unchanged) && !pinned && !built {
 		return plan.pinImage(ctx, s, user)
 	}
 	if user.Unchanged {
@@ -53,6 +52,11 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 		task.ContainerSpec.Image, err = imagename.In(plan.stack.Name, image)
 	}
 	return err
+}
+
+// resolves reports whether --resolve-image asks to look up a service's tag.
+func (o *Options) resolves(isUnchanged bool) bool {
+	return o.Resolve == ResolveAlways || (o.Resolve == resolveChanged && !isUnchanged)
 }
 
 // keepSameBuild keeps a service's present image name if the image that was just built is the same image, because a new

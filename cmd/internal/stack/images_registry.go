@@ -6,6 +6,7 @@ import (
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -50,12 +51,29 @@ func (o *Options) loginFor(name string) (string, error) {
 	if !o.auth {
 		return "", nil
 	}
-	return image.RegistryAuth(name)
+	if login, isKnown := o.logins[name]; isKnown {
+		return login, nil
+	}
+
+	login, err := image.RegistryAuth(name) // it may run a credential helper
+	if err != nil {
+		return "", err
+	}
+	if o.logins == nil {
+		o.logins = map[string]string{}
+	}
+	o.logins[name] = login
+	return login, nil
 }
+
+// renewedAtOnce limits the requests of renewLogins to the connections that a deploy has.
+const renewedAtOnce = 10
 
 // renewLogins replaces the stored logins that have expired. With --with-registry-auth, it also sends the user's logins
 // for unchanged services, as Docker does.
 func (plan *stackPlan) renewLogins(ctx context.Context) error {
+	var all errgroup.Group
+	all.SetLimit(renewedAtOnce)
 	for _, step := range plan.steps {
 		have, there := plan.have.services[step.name]
 		if step.kind != "service" || !there {
@@ -68,12 +86,15 @@ func (plan *stackPlan) renewLogins(ctx context.Context) error {
 		if auth == "" && step.do == doKeep {
 			auth, err = plan.o.loginFor(name)
 		}
-		if auth != "" {
-			err = api.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
-		}
-		if err != nil {
-			return fmt.Errorf("renew the login of service %s: %w", step.name, err)
-		}
+		all.Go(func() error {
+			if auth != "" {
+				err = api.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
+			}
+			if err != nil {
+				return fmt.Errorf("renew the login of service %s: %w", step.name, err)
+			}
+			return nil
+		})
 	}
-	return nil
+	return all.Wait()
 }

@@ -80,12 +80,14 @@ type stackPlan struct {
 	lostPorts []api.LostPorts
 	// knownStats is the result of stats, once that was called.
 	knownStats *api.Stats
+	// declared has the results of declaredVolumes, by tag.
+	declared map[string]imageVolumes
 }
 
 func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *Options) *stackPlan {
 	return &stackPlan{
 		p: p, node: node, o: o, stack: stack, renewed: map[string]string{},
-		current: map[string]string{}, ids: map[string]string{},
+		current: map[string]string{}, ids: map[string]string{}, declared: map[string]imageVolumes{},
 	}
 }
 
@@ -93,6 +95,7 @@ func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *O
 func planStack(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack,
 	o *Options) (_ *stackPlan, err error) {
 	plan := newPlan(p, node, stack, o)
+	api.ReadAhead(ctx, node, planReads(node, stack.Name)...)
 	if plan.have, err = readStack(ctx, node, stack.Name); err != nil {
 		return nil, err
 	}
@@ -102,6 +105,9 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 		return nil, err
 	}
 	plan.decideDefaults()
+
+	api.ReadAhead(ctx, node, append(plan.secretReads(), plan.inspectionReads()...)...)
+	plan.readTagsAhead(ctx)
 	for _, step := range []func(context.Context) error{plan.checkAdoptions, plan.planNetworks, plan.planContents,
 		plan.planVolumes, plan.planServices, plan.checkNetworkRoom} {
 		if err := step(ctx); err != nil {

@@ -257,5 +257,5 @@ func (t *temporary) removeNetwork(ctx context.Context, name string) error {
 			return nil
 		}
 	}
-	return removeFreeNetwork(ctx, node, &stackState{}, n)
+	return removeFreeNetwork(ctx, node, n.ID)
 }

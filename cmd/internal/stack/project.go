@@ -30,6 +30,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		if !o.Sealed {
 			o.origin = origin(files)
 		}
+		api.ReadAhead(ctx, node, append(deployReads(node, files.Name), project.Reads(node, files)...)...)
 		misnamed = checkGuessedName(ctx, p, node, files, o)
 		if misnamed != nil || !project.Depends(files) {
 			return

@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/containerd/errdefs"
-	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -35,6 +32,12 @@ type removeOptions struct {
 
 func removeCommand(p *command.Program) *cli.Command {
 	o := removeOptions{detach: true}
+	reads := func(c *cli.Context, node *client.Client) []api.Read {
+		name := c.Args().First()
+		all := append(stateReads(node, name), servicesRead(node, name))
+		p.ExpectConnections(len(all) + 2) // also for the check of the role, and for the removals
+		return all
+	}
 	return &cli.Command{
 		Name: "rm", Aliases: []string{"remove", "down"}, Usage: "Delete stacks, and their volumes only if asked",
 		ArgsUsage: "STACK [STACK...]",
@@ -46,7 +49,7 @@ func removeCommand(p *command.Program) *cli.Command {
 			flags.Bool(&o.force, "force,f", "Do not ask before deleting volumes"),
 			flags.Bool(&o.volumes, "volumes,v", "Also delete the stack's volumes, with their data"),
 		},
-		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+		Action: p.OnNodeReading(1, reads, func(c *cli.Context, node *client.Client) error {
 			o.awaitsVolumes = !o.detach || !c.IsSet("detach")
 			for _, name := range c.Args().Slice() {
 				if _, err := checkStackName(name); err != nil {
@@ -78,54 +81,38 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 		if volumes, err = planVolumeRemoval(ctx, p, node, name, o.force); err != nil {
 			return err
 		}
+		api.ForgetReads(ctx) // the user has taken time to answer
 	}
-	// The history goes first, because an unfinished deploy would go on creating services.
-	found := len(volumes.known) > 0
-	var failed []error
-	history, err := api.New(node).Deploys(ctx, name)
-	if len(history) > 0 {
-		found = true
-		err = api.New(node).RemoveDeploys(ctx, name)
-	}
-	if err != nil {
-		failed = append(failed, fmt.Errorf("remove the history: %w", err))
-	}
-	have, err := readStack(ctx, node, name)
+
+	r := &stackRemoval{p: p, node: node, stack: name, found: len(volumes.known) > 0}
+	have, err := r.endHistory(ctx)
 	if err != nil {
 		return err
 	}
-	remove := func(kind, what string, do func() error) {
-		found = true
-		fmt.Fprintln(p.Out, "Removing", kind, what)
-		if err := do(); err != nil && !errdefs.IsNotFound(err) {
-			failed = append(failed, fmt.Errorf("remove %s %s: %w", kind, what, err))
-		}
-	}
 	for _, s := range have.sortedServices() {
-		remove("service", s.Spec.Name, func() error { return node.ServiceRemove(ctx, s.ID) })
+		r.add(objectRemoval{kind: "service", name: s.Spec.Name, id: s.ID})
 	}
+
 	// At once, so that a new deploy of the stack finds none of them.
-	if err := volumes.discard(ctx); err != nil {
-		failed = append(failed, err)
-	}
-	for _, k := range stackContents {
-		for _, c := range *k.listIn(have) {
-			if c.Spec.Labels[compose.LabelStack] == name {
-				remove(k.Name, c.Spec.Name, func() error { return k.Remove(ctx, node, c.ID) })
-			}
+	if len(volumes.chosen) > 0 {
+		if err := r.send(ctx); err != nil {
+			return err
 		}
+		r.fail(volumes.discard(ctx))
 	}
-	for _, key := range slices.Sorted(maps.Keys(have.networks)) {
-		if n := have.networks[key]; n.Labels[compose.LabelStack] == name {
-			remove("network", n.Name, func() error { return removeFreeNetwork(ctx, node, have, n) })
-		}
+
+	r.addContents(have)
+	r.addNetworks(have)
+	if err := r.send(ctx); err != nil {
+		return err
 	}
+
 	switch {
-	case !found && len(failed) == 0:
+	case !r.found && len(r.failed) == 0:
 		fmt.Fprintln(p.Err, "Nothing found in stack:", name)
 		return nil
-	case len(failed) > 0:
-		return errors.Join(failed...)
+	case len(r.failed) > 0:
+		return errors.Join(r.failed...)
 	case !o.detach:
 		if err := awaitEnd(ctx, node, name); err != nil {
 			return err
@@ -139,16 +126,10 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 
 // removeFreeNetwork removes a network as soon as its last task has left it. Docker's stack rm does not wait for that,
 // and leaves the network behind.
-func removeFreeNetwork(ctx context.Context, node *client.Client, have *stackState, n network.Summary) error {
-	for _, s := range have.all {
-		uses := func(a swarm.NetworkAttachmentConfig) bool { return a.Target == n.ID || a.Target == n.Name }
-		if _, ours := have.services[s.Spec.Name]; !ours && slices.ContainsFunc(s.Spec.TaskTemplate.Networks, uses) {
-			return fmt.Errorf("service %s, which is not part of this stack, uses it", s.Spec.Name)
-		}
-	}
+func removeFreeNetwork(ctx context.Context, node *client.Client, id string) error {
 	deadline := time.Now().Add(networkWait)
 	for {
-		err := node.NetworkRemove(ctx, n.ID)
+		err := node.NetworkRemove(ctx, id)
 		mayBeInUse := err != nil && !errdefs.IsNotFound(err) && !client.IsErrConnectionFailed(err)
 		if !mayBeInUse || ctx.Err() != nil || time.Now().After(deadline) {
 			return err

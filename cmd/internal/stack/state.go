@@ -35,6 +35,10 @@ type stackState struct {
 	reasons  map[string]reason.Table    // for the update messages of its services, by name
 }
 
+func swarmNetworks() network.ListOptions {
+	return network.ListOptions{Filters: filters.NewArgs(filters.Arg("scope", "swarm"))}
+}
+
 func readStack(ctx context.Context, node *client.Client, name string) (*stackState, error) {
 	s := &stackState{
 		at:       time.Now(),
@@ -60,7 +64,7 @@ func readStack(ctx context.Context, node *client.Client, name string) (*stackSta
 			s.services[one.Spec.Name] = one
 		}
 	}
-	networks, err := node.NetworkList(ctx, network.ListOptions{Filters: filters.NewArgs(filters.Arg("scope", "swarm"))})
+	networks, err := node.NetworkList(ctx, swarmNetworks())
 	if err != nil {
 		return nil, err
 	}

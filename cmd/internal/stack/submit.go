@@ -67,8 +67,15 @@ func (plan *stackPlan) submit(ctx context.Context, request api.DeployRequest) er
 	if err != nil {
 		return err
 	}
+
+	watcher := own
 	progress := func(ctx context.Context, from int, services bool) (api.DeployProgress, error) {
-		return own.DeployProgress(ctx, plan.stack.Name, accepted.Number, from, services)
+		p, err := watcher.DeployProgress(ctx, plan.stack.Name, accepted.Number, from, services)
+		watcher = own
+		if err == nil {
+			watcher = own.HavingSeen(p)
+		}
+		return p, err
 	}
 	return plan.follow(ctx, accepted, progress)
 }

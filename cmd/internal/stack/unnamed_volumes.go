@@ -165,13 +165,35 @@ func startsEmpty(c *swarm.ContainerSpec, m mount.Mount) bool {
 // unnamedPaths returns where a container has unnamed volumes: those of the files, and those that its image declares.
 // known is false if the manager's engine lacks the image.
 func (plan *stackPlan) unnamedPaths(ctx context.Context, c *swarm.ContainerSpec) (paths []string, known bool) {
-	var declared map[string]struct{}
-	tag, _, _ := strings.Cut(c.Image, "@") // an engine finds a digest only if it has pulled that
-	image, err := plan.node.ImageInspect(ctx, tag)
-	if err == nil && image.Config != nil {
-		declared = image.Config.Volumes
+	declared := plan.declaredVolumes(ctx, tagOf(c.Image))
+	return state.UnnamedPaths(c, declared.paths), declared.known
+}
+
+// tagOf returns an image's name without its digest, which an engine finds only if it has pulled that.
+func tagOf(image string) string {
+	tag, _, _ := strings.Cut(image, "@")
+	return tag
+}
+
+// imageVolumes are the volumes that an image declares.
+type imageVolumes struct {
+	paths map[string]struct{}
+	known bool
+}
+
+// declaredVolumes inspects each image once.
+func (plan *stackPlan) declaredVolumes(ctx context.Context, tag string) imageVolumes {
+	if declared, wasAsked := plan.declared[tag]; wasAsked {
+		return declared
 	}
-	return state.UnnamedPaths(c, declared), err == nil
+
+	image, err := plan.node.ImageInspect(ctx, tag)
+	declared := imageVolumes{known: err == nil}
+	if err == nil && image.Config != nil {
+		declared.paths = image.Config.Volumes
+	}
+	plan.declared[tag] = declared
+	return declared
 }
 
 // keepsImageFiles reports whether a service keeps its unnamed volumes even at paths where its image has files.

@@ -80,7 +80,7 @@ func Command(p *command.Program) *cli.Command {
 			if watch {
 				return watchStatus(c.Context, p, node, render, format == "", statusInterval)
 			}
-			text, err := statusText(c.Context, node, render)
+			text, err := statusText(c.Context, p, node, render)
 			fmt.Fprint(p.Out, text)
 			return err
 		}),
@@ -89,7 +89,12 @@ func Command(p *command.Program) *cli.Command {
 
 // statusText reads and renders the status. It may return both a text and an error: what the node knows by itself, and
 // why the rest is missing.
-func statusText(ctx context.Context, node *client.Client, render renderStatus) (string, error) {
+func statusText(ctx context.Context, p *command.Program, node *client.Client, render renderStatus) (string, error) {
+	own := api.New(node)
+	reads := append(health.Reads(node, own), api.Reading(node.Info), api.Reading(own.Machine))
+	ctx, stop := p.ReadAhead(ctx, node, reads...)
+	defer stop()
+
 	s, err := readStatus(ctx, node)
 	if s == nil {
 		return "", err
@@ -116,7 +121,7 @@ func watchStatus(
 	}
 	for last := ""; ; {
 		look, cancel := context.WithTimeout(ctx, statusTimeout)
-		text, err := statusText(look, node, render)
+		text, err := statusText(look, p, node, render)
 		cancel()
 		if ctx.Err() != nil {
 			return nil

@@ -64,7 +64,7 @@ func (o *logsOptions) run(c *cli.Context, p *command.Program, node *client.Clien
 		printed = true
 		return format(to, l)
 	}}
-	printer.PassOver = p.PassOverManager
+	printer.PassOver = func() { p.PassOverManager(node) }
 	if err := printer.Print(c.Context, api.New(node), q); err != nil {
 		return err
 	}
