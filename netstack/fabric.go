@@ -29,6 +29,7 @@ type fabric struct {
 	tables  func() *tables
 	stack   stackPort
 	mesh    *meshPort
+	toNodes stackQueue
 	paths   *paths
 	flows   *flowTable
 	metrics *fabricMetrics
@@ -55,6 +56,7 @@ func newFabric(cfg Config, tables func() *tables, stack stackPort) *fabric {
 	f.flows = newFlowTable(f.isDown)
 	f.metrics = newFabricMetrics(f)
 	f.mesh = newMeshPort(f)
+	f.toNodes.send = f.mesh.sendAll
 	f.paths = newPaths(f)
 	f.local.Store(&map[netip.Addr]*Link{})
 	return f
@@ -220,7 +222,9 @@ func (f *fabric) fromStack(pkts []packet.Packet) {
 		} else if t.inMesh(dst) && dst != t.Self {
 			q := pkt{Packet: p.Take()}
 			f.setOwnPathMTU(dst, &q)
-			f.toMesh(&q)
+			if !f.toNodes.add(&q) {
+				f.toMesh(&q)
+			}
 			q.Release()
 		} else {
 			f.drop(dropNoRoute)

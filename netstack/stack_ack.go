@@ -7,8 +7,6 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
-
-	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
 const (
@@ -21,8 +19,8 @@ const (
 	minAckScore, maxAckScore = 8, 16
 )
 
-// delayedAcks saves the bare acknowledgements of busy connections to this node's tasks. gVisor acknowledges each
-// response at once, although the next request would do that a moment later.
+// delayedAcks saves the bare acknowledgements of busy connections, to this node's tasks and to other nodes. gVisor
+// acknowledges each response at once, although the next request would do that a moment later.
 //
 // A task that uses Nagle's algorithm may need the acknowledgement to send the rest of its response. So an
 // acknowledgement is delayed only if the connection's recent responses were each acknowledged in one piece, and
@@ -51,7 +49,7 @@ type ackState struct {
 
 // delayAck sees each packet that the stack sends, and reports whether it has kept it for later.
 func (l *stackLink) delayAck(pb *stack.PacketBuffer) bool {
-	if l.isTask == nil || pb.TransportProtocolNumber != header.TCPProtocolNumber {
+	if pb.TransportProtocolNumber != header.TCPProtocolNumber {
 		return false
 	}
 	t := header.TCP(pb.TransportHeader().Slice())
@@ -71,7 +69,7 @@ func (l *stackLink) delayAck(pb *stack.PacketBuffer) bool {
 	}
 	s.release() // the new segment acknowledges at least as much
 	bare := t.Flags() == header.TCPFlagAck && pb.Data().Size() == 0
-	if !s.mayWait(t.AckNumber(), bare, now) || d.closed || !l.isTask(packet.Dst(pb.NetworkHeader().Slice())) {
+	if !s.mayWait(t.AckNumber(), bare, now) || d.closed {
 		return false
 	}
 	s.held = pb.IncRef()

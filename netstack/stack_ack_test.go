@@ -31,7 +31,7 @@ func TestDelayedAcks(t *testing.T) {
 		"a large response":                {task, busy, "lD", "lD"},
 		"a duplicate":                     {task, busy, "nD", "nD"},
 		"another connection":              {task, busy, "ao..", "o.a."},
-		"to another node":                 {node, busy, "aD", "aD"},
+		"to another node":                 {node, busy, "aD", "D"},
 		"requests with pauses":            {task, strings.Repeat("Da..", 40), "DaD", "DaD"},
 		"header and body apart":           {task, strings.Repeat("Daa", 40), "DaaD", "DaaD"},
 		"Nagle's algorithm waits once":    {task, busy, "a..a" + busy + "aD", ".a.a" + busy + "aD"},
@@ -39,7 +39,6 @@ func TestDelayedAcks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var got []byte
 			l := &stackLink{
-				isTask: func(a netip.Addr) bool { return a == task },
 				out: func(pkts []packet.Packet) {
 					got = append(got, byte(header.TCP(pkts[0].IP[header.IPv4MinimumSize:]).SourcePort()))
 				},
