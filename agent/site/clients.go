@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -66,6 +67,8 @@ type conn struct {
 	// closed is set by Close. reading is held during each read, also those that follow Close.
 	closed  atomic.Bool
 	reading sync.Mutex
+	// isHTTP2 is set from the first request in that protocol.
+	isHTTP2 atomic.Bool
 	// first, if set, sees the first bytes that are read.
 	first   func([]byte)
 	opened  time.Time
@@ -307,6 +310,15 @@ func (c *conn) Close() error {
 func (c *conn) drop() {
 	c.all.remove(c)
 	_ = c.Conn.Close()
+}
+
+// Write implements net.Conn. With HTTP/2 it first lets the connection's other requests run. Their frames then share the
+// next write, instead of each having one of its own.
+func (c *conn) Write(p []byte) (int, error) {
+	if c.isHTTP2.Load() {
+		runtime.Gosched()
+	}
+	return c.Conn.Write(p)
 }
 
 // NetConn is for tcpconn.Innermost.

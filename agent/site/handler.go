@@ -19,6 +19,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	defer s.handlers.Add(-1)
 	e := &exchange{ResponseWriter: w, server: s, routes: s.routes.Load(), in: r, began: time.Now()}
 	e.conn = r.Context().Value(connKey{}).(*conn)
+	if r.ProtoMajor == 2 {
+		e.conn.isHTTP2.Store(true)
+	}
 	e.trusted = e.routes.trusts(e.conn.addr)
 	defer e.finish()
 	s.countRequest(e.routes)

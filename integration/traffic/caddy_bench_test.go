@@ -60,10 +60,10 @@ func BenchmarkSitesAgainstCaddy(b *testing.B) {
 		awaitOnMachine(b, m, url)
 	}
 	rows := []*caddyRow{
-		{name: "HTTP/2, 16 connections with 4 streams each", goal: 1.4, rate: h2loadRate, urls: near},
+		{name: "HTTP/2, 16 connections with 4 streams each", goal: 1.5, rate: h2loadRate, urls: near},
 		{name: "HTTP/1.1, 64 connections", goal: 1.3, rate: wrkRate(64), urls: near},
 		{name: "HTTP/1.1, one client", goal: 1.35, rate: wrkRate(1), urls: near},
-		{name: "HTTP/1.1, 64 connections, task on another node", goal: 0.7, rate: wrkRate(64), urls: away},
+		{name: "HTTP/1.1, 64 connections, task on another node", goal: 0.8, rate: wrkRate(64), urls: away},
 	}
 	for b.Loop() {
 		for _, r := range rows {
