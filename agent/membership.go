@@ -202,6 +202,7 @@ func (m *membership) buildSession() (err error) {
 		Managers:  m.managers.all,
 		Facts:     m.facts.Get,
 		Handler:   sessionHandler{m.assignments, m.executor, m.executor, m.ledger, m.clusterVolumes},
+		Usage:     m.assignments.Gates,
 		Renew:     m.renewer.Renew,
 		Trust:     m.session.trust,
 		Connected: m.session.setConnected,

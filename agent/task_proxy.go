@@ -94,6 +94,9 @@ func (d meshDialer) DialTask(ctx context.Context, taskID string, port uint16) (n
 	return sandbox.Connect(ctx, filepath.Join(d.sandboxes, taskID), port)
 }
 
+// UseTask implements api.Dialer.
+func (d meshDialer) UseTask(taskID string) (done func()) { return d.plane.Assignments.UseTask(taskID) }
+
 func (d meshDialer) ownTask(taskID string) (state.AssignedTask, error) {
 	t, ok := d.plane.Assignments.Get().Tasks[taskID]
 	if !ok {

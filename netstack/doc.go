@@ -30,9 +30,9 @@
 //
 // In an upgrade, the next process takes over while this one's stack keeps its connections (handover.go).
 //
-// Package packet parses and builds packets, and package dns is the service DNS. netstack does not create devices or
-// encrypt, and knows only those services and tasks that are in its tables. netstacktest has an in-memory device, and
-// packets for tests.
+// Package packet parses and builds packets, and package dns is the service DNS. In package gate, clients wait for a
+// stack that sleeps or starts. netstack does not create devices or encrypt, and knows only those services and tasks
+// that are in its tables. netstacktest has an in-memory device, and packets for tests.
 //
 // Start with DESIGN.md, then read fabric.go (the route of a packet), flow.go (VIPs), proxy.go and stack.go.
 package netstack

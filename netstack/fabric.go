@@ -36,6 +36,8 @@ type fabric struct {
 	pairs   pairTable
 	retries atomic.Int64 // clients that are being sent to another backend
 
+	held *heldPackets
+
 	socketFiles socketFiles
 
 	// local has the link of each address of a local task. It is copied on write, under mu.
@@ -54,6 +56,8 @@ func newFabric(cfg Config, tables func() *tables, stack stackPort) *fabric {
 	f := &fabric{cfg: cfg, mtu: cfg.MTU, tables: tables, stack: stack, attached: make(map[*Link]struct{})}
 	f.running = make(chan struct{})
 	f.flows = newFlowTable(f.isDown)
+	f.flows.gateOf = f.gateOf
+	f.held = newHeldPackets()
 	f.metrics = newFabricMetrics(f)
 	f.mesh = newMeshPort(f)
 	f.toNodes.send = f.mesh.sendAll

@@ -153,6 +153,7 @@ func (f *fabric) closeAll() {
 	f.ended = true
 	links := slices.Collect(maps.Keys(f.attached))
 	f.mu.Unlock()
+	f.held.end()
 	_ = f.mesh.Close()
 	for _, l := range links {
 		_ = f.detach(l)

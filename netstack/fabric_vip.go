@@ -58,6 +58,14 @@ func (f *fabric) findFlow(l *Link, v *vip, p *pkt, h *packet.Info) (w *flow, for
 		return nil, false, false
 	}
 	udp := h.Proto == unix.IPPROTO_UDP
+	if syn || udp {
+		g, isOpen := f.enterGate(l, v, k, p, h)
+		if !isOpen {
+			return nil, false, false
+		}
+		defer g.Leave() // the flow counts from now on
+	}
+
 	w, res := f.flows.open(l, v, k, syn || udp)
 	canResend := syn || (udp && !h.Frag) // to another backend, if this one refuses
 	if res == openOK && canResend {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/netstack/gate"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -128,6 +129,8 @@ type flow struct {
 	// backend is the address of rev.src.
 	backend netip.Addr
 	link    *Link // the client's
+	// gate counts the flow while it is in the table. It may be nil.
+	gate *gate.Gate
 	// hairpin is true if the client is its own backend. Then it sees the VIP as its peer in both roles.
 	hairpin     bool
 	state       atomic.Uint32
@@ -171,6 +174,8 @@ type flowTable struct {
 	count  atomic.Int64
 	shards [flowShards]flowShard
 	isDown func(backend netip.Addr) bool // it is on a node that does not answer
+	// gateOf returns the gate between a client and a VIP, or nil.
+	gateOf func(k *flowKey) *gate.Gate
 }
 
 type flowShard struct {
@@ -179,7 +184,7 @@ type flowShard struct {
 }
 
 func newFlowTable(isDown func(backend netip.Addr) bool) *flowTable {
-	t := &flowTable{isDown: isDown}
+	t := &flowTable{isDown: isDown, gateOf: func(*flowKey) *gate.Gate { return nil }}
 	for i := range t.shards {
 		t.shards[i].flows = make(map[flowKey]*flow)
 	}
@@ -208,11 +213,16 @@ func (t *flowTable) add(w *flow) bool {
 		}
 	}
 	w.last.Store(t.clock.Load())
+	w.gate.Enter(nil)
 	if !t.shard(&w.rev).put(w.rev, w) {
+		w.gate.Leave()
 		return false
 	}
 	if !t.shard(&w.fwd).put(w.fwd, w) {
 		t.shard(&w.rev).drop(w.rev, w)
+		if w.state.Or(flowGone)&flowGone == 0 { // or it was found by its other key, and removed
+			w.gate.Leave()
+		}
 		return false
 	}
 	t.count.Add(1)
@@ -247,6 +257,7 @@ func (t *flowTable) remove(w *flow) {
 	t.shard(&w.fwd).drop(w.fwd, w)
 	t.count.Add(-1)
 	w.link.flows.Add(-1)
+	w.gate.Leave()
 }
 
 // evict makes room in the shard of a full table for a flow of link l.

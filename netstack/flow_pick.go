@@ -71,6 +71,7 @@ func (t *flowTable) openTo(link *Link, backends []Backend, k flowKey, prepare fu
 			break
 		}
 		w := newFlow(link, k, addr)
+		w.gate = t.gateOf(&w.fwd)
 		if !k.tcp() {
 			w.set(flowEstablished)
 		}

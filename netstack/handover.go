@@ -281,6 +281,7 @@ func (f *fabric) importFlows(list []VIPFlow) {
 			continue
 		}
 		w := newFlow(l, newFlowKey(v.UDP, v.Client, v.VIP), v.Backend)
+		w.gate = f.gateOf(&w.fwd)
 		w.state.Store(v.State &^ flowGone)
 		w.clientNext.Store(v.ClientNext)
 		w.serverNext.Store(v.ServerNext)

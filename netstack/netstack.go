@@ -15,6 +15,7 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 
 	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -54,6 +55,9 @@ type Config struct {
 	Sockets Sockets
 	// Budget limits the memory of connections and flows. A node shares it with its sites. nil is a budget of 4 GiB.
 	Budget *budget.Account
+	// Gates count the clients of published ports and VIPs, and make them wait. Their services are those of
+	// Port.ServiceID and Tables.Services.
+	Gates *gate.Set
 }
 
 // Sockets returns the socket that an earlier process has left for an address, or else the result of open.

@@ -120,7 +120,9 @@ func (p *publisher) apply(t *tables) {
 		table := newPortTable(port, t.Self)
 		table.servicePorts = servicePorts[port.Service]
 		if len(table.all) > 0 {
-			table.serviceID = t.Services[table.all[0].Addr]
+			table.serviceID = cmp.Or(table.serviceID, t.Services[table.all[0].Addr])
+		}
+		if len(table.all) > 0 || table.waits {
 			table.traffic = p.run.proxy.pairs.get(Pair{To: table.serviceID})
 		}
 		wanted[key] = table
@@ -163,8 +165,8 @@ func (s *publishState) hasTask(t taskPort) bool {
 }
 
 // setPorts closes the listeners that are not wanted, changes the backends of those that stay, and opens new ones. A
-// port without a serving backend is not wanted, so the host's kernel refuses its clients, as if the port had never been
-// open.
+// port without a serving backend is not wanted, unless its clients wait for one. The host's kernel then refuses its
+// clients, as if the port had never been open.
 func (p *publisher) setPorts(wanted map[portKey]*portTable) {
 	p.mu.Lock()
 	for key, port := range p.ports {
@@ -178,7 +180,7 @@ func (p *publisher) setPorts(wanted map[portKey]*portTable) {
 		port.close()
 	}
 	for key, table := range wanted {
-		if len(table.serving) == 0 && table.serve == nil {
+		if len(table.serving) == 0 && table.serve == nil && !table.waits {
 			continue
 		}
 		if p.ports[key] == nil {

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -29,7 +30,7 @@ func (newSockets) ListenPacket(_, _ string, open func() (net.PacketConn, error))
 	return open()
 }
 
-// publishedPort is a published port with at least one serving backend.
+// publishedPort is a published port with at least one serving backend, or whose clients wait for one.
 type publishedPort struct {
 	pub   *publisher
 	key   portKey
@@ -37,6 +38,8 @@ type publishedPort struct {
 	table atomic.Pointer[portTable]
 	// accepted is when a backend has last accepted a client.
 	accepted atomic.Pointer[time.Time]
+	// resuming is held while a datagram that has waited is forwarded, so that a client's first ones share one flow.
+	resuming sync.Mutex
 
 	// publisher.mu guards these.
 	open []publishedListener

@@ -18,11 +18,12 @@ const avoidFor = 5 * time.Second
 // portTable has the backends of a published port. It is immutable. A backend on this node has no Node.
 type portTable struct {
 	service string
-	// serviceID is from Tables.Services.
+	// serviceID is Port.ServiceID, or else from Tables.Services.
 	serviceID string
 	// servicePorts is how many ports the service has.
 	servicePorts int
 	host         bool
+	waits        bool         // Port.Waits
 	at           []netip.Addr // Port.At
 	all          []PortBackend
 	serving      []PortBackend  // those that get new clients
@@ -43,7 +44,7 @@ func (t *portTable) inherit(old *portTable) *portTable {
 // its flows need the socket.
 func (t *portTable) keepsOpen(protocol string) bool {
 	switch {
-	case t.serve != nil:
+	case t.serve != nil, t.waits:
 		return true
 	case protocol == "tcp":
 		return len(t.serving) > 0
@@ -53,7 +54,7 @@ func (t *portTable) keepsOpen(protocol string) bool {
 
 func newPortTable(port *Port, self netip.Addr) *portTable {
 	t := &portTable{service: port.Service, host: port.Host, at: port.At, since: time.Now()}
-	t.serve = port.Serve
+	t.serviceID, t.waits, t.serve = port.ServiceID, port.Waits, port.Serve
 	for _, b := range port.Backends {
 		b.Target = cmp.Or(b.Target, port.Target)
 		if b.Node == self {

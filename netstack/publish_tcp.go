@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/tcpconn"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 )
 
 const (
@@ -71,10 +72,21 @@ func (p *publishedPort) serve(client duplex) {
 		return
 	}
 	table.traffic.addConnection()
-	conn, _ := client.(*hostConn)
-	task, b, err := p.connect(caller{addr: from, conn: conn, traffic: table.traffic, near: table.host})
+
+	var task duplex
+	var b PortBackend
+	var err error
+	g := pub.gateOf(table.serviceID)
+	if !g.Enter(p.cause(from)) {
+		err = g.Wait(pub.run.ctx)
+	}
+	if err == nil {
+		conn, _ := client.(*hostConn)
+		task, b, err = p.connect(caller{addr: from, conn: conn, traffic: table.traffic, near: table.host})
+	}
 	if err != nil {
-		if errors.Is(err, budget.ErrExhausted) { // on the task's node
+		g.Leave()
+		if errors.Is(err, budget.ErrExhausted) || errors.Is(err, gate.ErrCrowded) { // the former on the task's node
 			result.WithLabelValues("tcp", "limit").Inc()
 		} else {
 			pub.run.proxy.log.Debug("no backend for a client of a published port", "port", p.key, "err", err)
@@ -86,7 +98,7 @@ func (p *publishedPort) serve(client duplex) {
 		return
 	}
 	result.WithLabelValues("tcp", placeOf(b)).Inc()
-	c := &taskConn{client: client, task: task, remote: b.Node.IsValid(), claim: claim, traffic: table.traffic}
+	c := &taskConn{client: client, task: task, remote: b.Node.IsValid(), claim: claim, traffic: table.traffic, gate: g}
 	pub.join(backendKey{p.key, b.Addr}, c)
 }
 
@@ -262,6 +274,8 @@ type taskConn struct {
 	claim budget.Claim
 	// traffic counts the data. It is nil on the task's node if the client is another node's.
 	traffic *counters
+	// gate counts the client until the connections have ended. It may be nil.
+	gate *gate.Gate
 
 	chunks atomic.Uint64 // number of chunks that the client got
 	sent   atomic.Bool   // the client got all of them, and the end
@@ -284,13 +298,18 @@ func (c *taskConn) start(r *proxyRun, done func()) {
 		defer r.done()
 		c.ended.Store(true)
 		done()
-		r.release(c.claim)
+		c.release(r)
 	})
 }
 
 // discard ends connections that cannot be started.
 func (c *taskConn) discard(r *proxyRun) {
 	c.cut()
+	c.release(r)
+}
+
+func (c *taskConn) release(r *proxyRun) {
+	c.gate.Leave()
 	r.release(c.claim)
 }
 

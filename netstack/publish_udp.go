@@ -9,6 +9,7 @@ import (
 	"net/netip"
 
 	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 )
 
 // clientUDPShare is how many UDP flows a client keeps when the table is full.
@@ -40,6 +41,8 @@ type udpFlow struct {
 	timer   udpTimer
 	// outbound is set if the task has sent first, which its egress list had to allow.
 	outbound bool
+	// gate counts the flow while it is in the table. It may be nil.
+	gate *gate.Gate
 }
 
 func (f *udpFlow) entry() (udpClient, budget.Claim, *udpTimer) {
@@ -76,6 +79,7 @@ func newUDPTable(p *proxy) *udpTable {
 	}
 	t.evicted = p.metrics.evictionsOf("published")
 	t.removed = func(f *udpFlow) {
+		f.gate.Leave()
 		delete(t.byID, f.id)
 		if t.latest[f.client.anywhere()] == f {
 			delete(t.latest, f.client.anywhere())
@@ -114,6 +118,7 @@ func (t *udpTable) add(f *udpFlow) bool {
 		f.id = t.nextID
 		t.nextID++
 	}
+	f.gate.Enter(nil)
 	t.flows[f.client], t.byID[f.id], t.latest[f.client.anywhere()] = f, f, f
 	return true
 }
@@ -163,12 +168,19 @@ func (p *publishedPort) forward(s *udpSocket, c udpClient, payload []byte) {
 		table.end(f)
 		f = nil
 	}
-	if f == nil {
-		f = p.beginUDP(s, c)
-		if f == nil {
+	if f == nil && !c.isForged() {
+		g := p.pub.gateOf(p.table.Load().serviceID)
+		if !g.Enter(p.cause(c.client)) {
+			p.holdUDP(g, s, c, payload)
 			return
 		}
+		f = p.beginUDP(s, c)
+		g.Leave()
 	}
+	if f == nil {
+		return
+	}
+
 	f.timer.original()
 	p.table.Load().traffic.addData(len(payload), sentByClient)
 	if f.conn == nil {
@@ -182,10 +194,6 @@ func (p *publishedPort) forward(s *udpSocket, c udpClient, payload []byte) {
 }
 
 func (p *publishedPort) beginUDP(s *udpSocket, c udpClient) *udpFlow {
-	if c.isForged() {
-		return nil
-	}
-
 	pub, table := p.pub, p.table.Load()
 	result := pub.run.proxy.metrics.published
 	for _, b := range p.pick.order(table.serving, &pub.avoid) {
@@ -212,6 +220,9 @@ func (p *publishedPort) beginUDP(s *udpSocket, c udpClient) *udpFlow {
 func (p *publisher) addUDP(f *udpFlow) bool {
 	f.timer.original()
 	f.service = p.run.proxy.tables().serviceOf(f.backend.Addr)
+	if !f.outbound {
+		f.gate = p.gateOf(f.service)
+	}
 	if !p.udp.add(f) {
 		p.run.proxy.metrics.published.WithLabelValues("udp", "limit").Inc()
 		f.close()

@@ -90,6 +90,9 @@ type Port struct {
 	At       []netip.Addr
 	Service  string
 	Backends []PortBackend
+	// ServiceID names the port's gate. Waits keeps the port open without Backends, because clients wait at that gate.
+	ServiceID string
+	Waits     bool
 	// Serve, if set, gets the clients of a TCP port without Backends. It is called in a goroutine for each, owns the
 	// connection, and must return when Run's context has ended.
 	Serve func(net.Conn)

@@ -91,7 +91,10 @@ func sameRequirements(a, b *state.Service) bool {
 	if a.Version != b.Version || a.SpecVersion != b.SpecVersion || a.PendingDelete != b.PendingDelete {
 		return false
 	}
-	if a.StackState() != b.StackState() || a.Idle() != b.Idle() || !equal(a.PreStart, b.PreStart) {
+	if a.StackState() != b.StackState() || a.Sleep.Phase != b.Sleep.Phase {
+		return false
+	}
+	if a.Idle() != b.Idle() || !equal(a.PreStart, b.PreStart) {
 		return false
 	}
 	return sameIteration(a.JobStatus, b.JobStatus) && sameMoves(a.Rebalance, b.Rebalance)

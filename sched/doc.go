@@ -32,7 +32,7 @@
 //	adopter       the tasks of a node that is down
 //	restarter     replaces tasks that have ended, or whose node is lost or drained
 //	scaler        creates and removes tasks until a service or job has the right number
-//	stopper       `stack stop` and `stack start`
+//	stopper       `stack stop` and `stack start`; package sleep does both by itself for idle stacks
 //	rebalancer    moves tasks to even out their spread
 //	orchestrator  calls the parts from seeder to rebalancer for each service that has changed
 //	reaper        deletes what is no longer needed: history, removed tasks, services, revisions, networks

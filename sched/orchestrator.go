@@ -75,7 +75,8 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	}
 	m := s.service.Mode()
 	scheduled := state.Scheduled(&s.service.Spec)
-	if scheduled && o.runs.isInherited(s) {
+	awaitsStack := s.service.Sleep.Phase == state.SleepWaking // a run is like a client
+	if scheduled && (awaitsStack || o.runs.isInherited(s)) {
 		return
 	}
 	places := slices.DeleteFunc(o.assessor.placesToCheck(s), func(p state.Place) bool { return p == state.HookPlace })

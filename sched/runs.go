@@ -129,10 +129,12 @@ func (r *runs) retire(s *serviceInfo, places []state.Place) {
 	}
 }
 
-// suspend ends the current run of a scheduled job, and plans no further one.
+// suspend ends the current run of a scheduled job, and plans no further one. A sleeping stack wakes up for the next.
 func (r *runs) suspend(s *serviceInfo) {
 	c := *s.service
-	c.Runs.Next = time.Time{}
+	if c.StackState() != state.StackAsleep {
+		c.Runs.Next = time.Time{}
+	}
 	isOver := s.counts[occupied] == 0 && s.counts[finished]+s.counts[spent] > 0
 	if run := &c.Runs.Current; run.Exists() && run.Error == "" && !isOver {
 		run.SetError(reason.Public(runInterrupted))

@@ -25,22 +25,6 @@ const (
 	stepUpdate, stepRemove, stepOfService = "update", "remove", "service"
 )
 
-// dependencies returns the depends_on of a stack's services, by name. The newest deploy that lists a service counts,
-// except a rollback, which has no order. There is no cycle, because a service depends only on those that the same
-// deploy lists before it.
-func dependencies(history []*state.Deploy) map[string][]state.Condition {
-	after := map[string][]state.Condition{}
-	for _, d := range history {
-		if d.Run == nil || d.Restores != 0 {
-			continue
-		}
-		for _, listed := range d.Run.Listed {
-			after[listed.Name] = listed.After
-		}
-	}
-	return after
-}
-
 func (st *stackOrder) stackHistory(s *serviceInfo) []*state.Deploy {
 	stack := s.service.Spec.Labels[state.LabelStack]
 	if stack == "" {
@@ -67,7 +51,7 @@ func (st *stackOrder) stopAwaits(s *serviceInfo) string {
 	if !st.mayStillRun(s) {
 		return ""
 	}
-	after := dependencies(st.stackHistory(s))
+	after := state.Dependencies(st.stackHistory(s))
 	names := sorted(after)
 	for needed := []string{s.service.Spec.Name}; len(needed) > 0; needed = needed[1:] {
 		var others []string
@@ -76,7 +60,7 @@ func (st *stackOrder) stopAwaits(s *serviceInfo) string {
 				others = append(others, name)
 				continue
 			}
-			if o := st.sibling(s, name); o != nil && o.service.StackState() == state.StackStopped && st.mayStillRun(o) {
+			if o := st.sibling(s, name); o != nil && o.service.IsStopped() && st.mayStillRun(o) {
 				return name
 			}
 			needed = append(needed, name)
@@ -112,7 +96,7 @@ func (st *stackOrder) startAwaits(s *serviceInfo) string {
 			return fmt.Sprint("deploy ", d.Number)
 		}
 	}
-	for _, c := range dependencies(history)[name] {
+	for _, c := range state.Dependencies(history)[name] {
 		if o := st.sibling(s, c.Service); o != nil && !st.meets(o, c) {
 			return "service " + c.Service
 		}
@@ -122,7 +106,7 @@ func (st *stackOrder) startAwaits(s *serviceInfo) string {
 
 // awaitsHealth reports whether a service starts only when one of its dependencies is healthy.
 func (st *stackOrder) awaitsHealth(s *serviceInfo) bool {
-	after := dependencies(st.stackHistory(s))[s.service.Spec.Name]
+	after := state.Dependencies(st.stackHistory(s))[s.service.Spec.Name]
 	return slices.ContainsFunc(after, func(c state.Condition) bool { return c.Is == conditionHealthy })
 }
 

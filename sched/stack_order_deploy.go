@@ -22,7 +22,7 @@ func (st *stackOrder) changingDeploy(s *serviceInfo) *state.Deploy {
 
 // dependsOn reports whether the depends_on of a service names another one.
 func (st *stackOrder) dependsOn(s, other *serviceInfo) bool {
-	after := dependencies(st.stackHistory(s))[s.service.Spec.Name]
+	after := state.Dependencies(st.stackHistory(s))[s.service.Spec.Name]
 	return slices.ContainsFunc(after, func(c state.Condition) bool { return c.Service == other.service.Spec.Name })
 }
 

@@ -82,12 +82,12 @@ func (sp *stopper) stopTasks(s *serviceInfo) {
 	}
 }
 
-// start makes a stopped service an ordinary one again. The times that its schedule has missed get no run, and the time
-// of the stop does not count for an update in progress.
+// start makes a stopped service an ordinary one again. The times that its schedule has missed get no run, unless
+// the stack was asleep. The time of the stop does not count for an update in progress.
 func (sp *stopper) start(s *serviceInfo) {
 	c := *s.service
 	c.Stopped, c.Starting = time.Time{}, false
-	if state.Scheduled(&c.Spec) {
+	if state.Scheduled(&c.Spec) && c.Sleep.Woken.IsZero() {
 		c.Runs.Schedule, c.Runs.Checked = c.Spec.Labels[state.LabelSchedule], sp.b.now
 	}
 	if rollingOut(&c) {

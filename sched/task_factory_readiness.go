@@ -12,10 +12,14 @@ import (
 
 // readiness returns the ports that a new task of a place must listen on before it counts as running, or nil. Only a
 // task that takes over traffic has such ports: from a task that an update or a drain replaces, or from another service.
+// So does one that follows the stop of its stack, because its clients are waiting.
 func (tf *taskFactory) readiness(s *serviceInfo, p state.Place) *state.Readiness {
 	spec := &s.service.Spec
 	if s.service.PreStart != nil || s.service.Mode().Job() {
 		return nil
+	}
+	if old := s.stoppedTask(p); old != nil && old.SpecVersion == s.versionFor(p) {
+		return s.readinessAfterStop(old)
 	}
 	if spec.Labels[state.LabelWeb] == "" && len(state.PublishedTCP(spec.EndpointSpec)) == 0 {
 		return nil
@@ -73,6 +77,26 @@ func (s *serviceInfo) readinessAfter(old *state.Task, sites []sitespec.Site, upd
 		return nil
 	}
 	return &r
+}
+
+// readinessAfterStop is readiness for the successor of a task that the stop of its stack has ended. It has to listen
+// wherever that task did, also on ports that only other tasks use.
+func (s *serviceInfo) readinessAfterStop(old *state.Task) *state.Readiness {
+	if old.RunningAt.IsZero() {
+		return old.Readiness
+	}
+	listens := state.ObservedOf(old.Status).Listens
+	if len(listens) == 0 {
+		return nil
+	}
+
+	r := &state.Readiness{Published: listens}
+	for _, port := range (state.FormerPorts{}).Sites(s.service.Spec.Labels) {
+		if !slices.Contains(listens, port) {
+			r.Except = append(r.Except, port)
+		}
+	}
+	return r
 }
 
 // hadSite reports whether a site is older than the update in progress, if there is one.

@@ -101,7 +101,7 @@ func (u *updater) neighborsReady(s *serviceInfo) (at time.Time) {
 			return b.now
 		}
 	}
-	for _, c := range dependencies(u.stacks.stackHistory(s))[s.service.Spec.Name] {
+	for _, c := range state.Dependencies(u.stacks.stackHistory(s))[s.service.Spec.Name] {
 		other := u.stacks.sibling(s, c.Service)
 		if other != nil && !c.Optional && !other.isServed() && other.hasReplica(underway) {
 			return b.now

@@ -77,6 +77,8 @@ type AssignedService struct {
 	PublishAt map[string][]netip.Addr `json:"PublishAt,omitempty"`
 	// Web is nil for a service without sites.
 	Web *AssignedWeb `json:"Web,omitempty"`
+	// Sleep is nil unless the service's clients are counted, or have to wait.
+	Sleep *AssignedSleep `json:"Sleep,omitempty"`
 }
 
 // Endpoint is what others need to reach a task.

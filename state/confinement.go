@@ -3,6 +3,7 @@ package state
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 )
@@ -18,6 +19,8 @@ type Confinement struct {
 	// PublicOnly narrows each task's egress list to public addresses. Like that list, it is no part of a revision, so
 	// it restarts nothing: nodes get it with the service's labels.
 	PublicOnly bool `json:"PublicOnly,omitempty"`
+	// Sleep is the longest time for which the stack stays awake while it is idle (Service.SleepAfter).
+	Sleep time.Duration `json:"Sleep,omitempty"`
 }
 
 // confine returns a spec within the limits. The argument is not modified.

@@ -102,6 +102,12 @@ var serviceLabels = label.Table{
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
 		Protection: label.Unprotected, Rollback: label.Reverted,
 	},
+	{
+		Key: LabelSleep, On: label.Service, Needs: feature.Sleep,
+		Syntax:   label.Must(isDurationFrom(MinSleep), "be a duration of at least 1s, such as 15m"),
+		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
+		Protection: label.Unprotected, Rollback: label.Reverted,
+	},
 
 	// Sites and egress.
 	{ // package scope checks each site

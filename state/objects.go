@@ -251,6 +251,8 @@ type Service struct {
 	// Starting is set beside Stopped once the stack has been started again. The leader clears both when the service's
 	// dependencies run.
 	Starting bool `json:"Starting,omitempty"`
+	// Sleep is zero unless the stack may sleep, or is being started.
+	Sleep Sleep `json:"Sleep,omitzero"`
 	// Confinement is that of the deployers of the service's stack, as of the last change of the service or of them.
 	Confinement Confinement `json:"Confinement,omitzero"`
 	// AllowsByPool is set if the option allow of the service's sites admits tasks only by subnets in the swarm's own
@@ -413,6 +415,11 @@ func (t *Task) Place() Place {
 		return HookPlace
 	}
 	return PlaceOf(t.Slot, t.NodeID)
+}
+
+// ShouldRun reports whether the task has its place, and has not been told to stop.
+func (t *Task) ShouldRun() bool {
+	return Rank(t.DesiredState) <= Rank(swarm.TaskStateComplete) && !t.Unreachable
 }
 
 // PlaceOf returns the place of a task with this slot and node.

@@ -17,7 +17,8 @@ import (
 type Readiness struct {
 	// Except are ports of sites that the task need not listen on, because its predecessor did not.
 	Except []uint16 `json:"Except,omitempty"`
-	// Published are targets of published TCP ports on which its predecessor listened. The wait for these is bounded.
+	// Published are targets of published TCP ports on which its predecessor listened, and after the stop of its stack
+	// all ports of that predecessor. The wait for these is bounded.
 	Published []uint16 `json:"Published,omitempty"`
 	// Probe has the routes of the sites whose request the task has to answer, unless it has a health check.
 	Probe []string `json:"Probe,omitempty"`
@@ -34,6 +35,7 @@ const (
 // PortStatus of the task's status, which the API never passes on.
 type Observed struct {
 	// Listens has the ports of its sites and the targets of its published TCP ports on which a running task listens.
+	// A task that the stop of its stack ends reports all its ports.
 	Listens []uint16
 	// NoVolumes is set if the task's container has no writable volume with data, not even its image's. Only the tasks
 	// of services with OrderAuto are examined.

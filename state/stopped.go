@@ -1,5 +1,11 @@
 package state
 
+import (
+	"time"
+
+	"github.com/meshswarm/meshswarm/state/feature"
+)
+
 // LabelStackState is on the services of a stopped stack in the API's answers, because Docker's types have no field for
 // Service.Stopped. It is never stored, and is ignored in a spec that a client sends.
 const LabelStackState = "meshswarm.stack.state"
@@ -7,6 +13,8 @@ const LabelStackState = "meshswarm.stack.state"
 // The values of LabelStackState.
 const (
 	StackStopped = "stopped"
+	// StackAsleep: the stack is stopped until it is needed (sleep.go).
+	StackAsleep = "asleep"
 	// StackStarting: the stack has been started, and the service waits for its turn.
 	StackStarting = "starting"
 )
@@ -18,6 +26,66 @@ func (s *Service) StackState() string {
 		return ""
 	case s.Starting:
 		return StackStarting
+	case s.Sleep.Phase == SleepAsleep:
+		return StackAsleep
 	}
 	return StackStopped
+}
+
+// IsStopped reports whether the service is to have no tasks, because its stack is stopped or asleep.
+func (s *Service) IsStopped() bool { return !s.Stopped.IsZero() && !s.Starting }
+
+// Stop makes a service one of a stopped stack, which no client wakes.
+func (s *Service) Stop(now time.Time) {
+	s.Stopped, s.Starting, s.Rebalance, s.Sleep = now, false, nil, Sleep{}
+}
+
+// Start starts a service that IsStopped. Its clients wait until it serves, if the swarm's level allows that. cause is
+// as in Sleep.Cause.
+func (s *Service) Start(level int, now time.Time, cause string) {
+	if s.StackState() == StackAsleep {
+		s.Sleep.Woken, s.Sleep.Cause = now, cause
+	}
+	if feature.Sleep.At(level) {
+		s.Sleep.Phase, s.Sleep.Since = SleepWaking, now
+	}
+	s.Starting = true
+}
+
+// PathLostInStop returns a path at which a task of the service has files that a stop would lose, because they are in
+// an unnamed volume that ends with the task. It returns "" if there is none.
+func (v View) PathLostInStop(s *Service) string {
+	keepsAll := KeepsUnnamed(s.Spec.Labels) && s.Spec.Labels[LabelUnnamedGeneration] != ""
+	if keepsAll || s.Mode().Job() {
+		return ""
+	}
+
+	for _, t := range v.TasksByService(s.ID) {
+		n := v.Node(t.NodeID)
+		if n == nil || t.Hook || !t.ShouldRun() {
+			continue
+		}
+		for _, p := range n.Paths {
+			if p.Kind == PathDropped && p.Service == s.Spec.Name {
+				return p.Path
+			}
+		}
+	}
+	return ""
+}
+
+// Dependencies returns the depends_on of a stack's services, by name. The newest deploy that lists a service counts,
+// except a rollback, which has no order. There is no cycle, because a service depends only on those that the same
+// deploy lists before it.
+func Dependencies(history []*Deploy) map[string][]Condition {
+	after := map[string][]Condition{}
+	for _, d := range history {
+		if d.Run == nil || d.Restores != 0 {
+			continue
+		}
+		for _, listed := range d.Run.Listed {
+			after[listed.Name] = listed.After
+		}
+	}
+	return after
 }

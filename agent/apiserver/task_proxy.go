@@ -46,6 +46,8 @@ type Dialer interface {
 	TaskContainer(ctx context.Context, taskID string) (string, error)
 	// DialTask connects to a port of one of this node's tasks, from inside the task's network namespace.
 	DialTask(ctx context.Context, taskID string, port uint16) (net.Conn, error)
+	// UseTask keeps the stack of one of this node's tasks awake, until done is called.
+	UseTask(taskID string) (done func())
 }
 
 // proxiedRequests are the requests about a task's container that the engine gets: method and path, where "task" is the
@@ -138,6 +140,9 @@ func (s *Server) TaskProxy() http.Handler {
 	})
 }
 
+// looks has the last segments of the requests that only look at a task, and so do not keep its stack awake.
+var looks = []string{"_ping", "json", "top", "stats"}
+
 // serveTask serves a request about a task of this node. The path is /tasks/ID/….
 func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	segs := segments(r.URL.Path)
@@ -146,6 +151,10 @@ func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.R
 		return apierr.NoPage()
 	}
 	task, rest := segs[1], segs[3:]
+	if onlyLooks := r.Method == http.MethodGet && slices.Contains(looks, rest[len(rest)-1]); !onlyLooks {
+		defer m.Dialer.UseTask(task)()
+	}
+
 	switch segs[2] {
 	case "engine":
 		return s.proxyTaskEngine(ctx, w, r, m.Dialer, task, rest)

@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/docker/docker/api/types/container"
@@ -26,6 +27,14 @@ import (
 type fakeDialer struct {
 	node func(ctx context.Context) (net.Conn, error)
 	task string
+	uses *atomic.Int32 // counts the calls of UseTask, unless it is nil
+}
+
+func (r fakeDialer) UseTask(string) func() {
+	if r.uses != nil {
+		r.uses.Add(1)
+	}
+	return func() {}
 }
 
 func (r fakeDialer) DialNode(ctx context.Context, id string) (net.Conn, error) {

@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/sleep"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -344,6 +345,7 @@ func (m *Manager) leadTerm(ctx, jobsCtx context.Context, term uint64) error {
 		m.leader.Run,
 		m.leader.RunRotations,
 		m.dispatcher.Run,
+		sleep.Keeper{Store: m.store, Propose: m.raft.Propose, Nodes: m.dispatcher, Logger: m.Logger}.Run,
 		m.cluster.keepRoles,
 		m.cluster.keepLevel,
 		func(ctx context.Context) error { return m.cluster.leases.lead(ctx, m.LeaseClock) },

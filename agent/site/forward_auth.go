@@ -63,6 +63,15 @@ func (rs *routes) prepareAuth(asking []*site) {
 // askAuth reports whether the site's authentication service admits the request. If not, it answers.
 func (e *exchange) askAuth() bool {
 	a := e.site.options.auth
+	if a.to != nil {
+		g, err := e.passGate(a.to)
+		if err != nil {
+			e.fail(fmt.Errorf("authentication: %w", err))
+			return false
+		}
+		defer g.Leave()
+	}
+
 	ctx, cancel := context.WithTimeout(e.in.Context(), cmp.Or(e.site.guards.authURL.Timeout, authPatience))
 	defer cancel()
 	resp, text, err := a.ask(ctx, e)

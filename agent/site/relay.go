@@ -23,6 +23,13 @@ func (e *exchange) proxy() {
 		e.page(http.StatusBadRequest)
 		return
 	}
+	g, err := e.passGate(e.site)
+	if err != nil {
+		e.fail(err)
+		return
+	}
+	defer g.Leave()
+
 	ctx := httptrace.WithClientTrace(e.in.Context(), &httptrace.ClientTrace{Got1xxResponse: e.inform})
 	if e.body != nil {
 		ctx, e.body.cancel = context.WithCancelCause(ctx)

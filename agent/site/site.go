@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 )
 
 // Keys is what a node has of the sites' certificates. Its methods are called concurrently, and must not wait for a CA.
@@ -57,6 +58,8 @@ type Config struct {
 	Keys Keys
 	// Budget limits the memory of connections and requests. The default suits a large machine.
 	Budget *budget.Account
+	// Gates count the requests that have passed their site's guards, and make them wait. It may be nil.
+	Gates *gate.Set
 	// Record takes the requests that have failed, some refused ones, and all of a site with the option log.
 	// It must not wait, and may be nil.
 	Record func(site logs.Source, r logs.Request)

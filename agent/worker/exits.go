@@ -57,5 +57,10 @@ func (r *runner) finish(ctx context.Context) error {
 
 // lastingObservations returns the observations that still matter when the task has ended.
 func (r *runner) lastingObservations() swarm.PortStatus {
-	return state.Observed{Served: state.ObservedOf(r.status).Served}.PortStatus()
+	o := state.ObservedOf(r.status)
+	lasting := state.Observed{Served: o.Served}
+	if r.task().Task.Stopped {
+		lasting.Listens = o.Listens
+	}
+	return lasting.PortStatus()
 }

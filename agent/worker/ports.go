@@ -31,6 +31,9 @@ const (
 	maxMessages = 10
 	// maxNamed limits the addresses in such a message.
 	maxNamed = 8
+	// maxRecorded limits the ports that recordPorts reports. Those from firstEphemeral on are others after each start.
+	maxRecorded    = 16
+	firstEphemeral = 32768
 )
 
 // started is Swarm's message for a running task.
@@ -242,6 +245,31 @@ func (r *runner) noteOldTasks(waits bool) {
 		r.status.PortStatus = o.PortStatus()
 		r.publish()
 	}
+}
+
+// recordPorts reports the ports of a running task whose stack is being stopped. When the stack starts, the task's
+// successor counts as running once it listens on them again.
+func (r *runner) recordPorts(ctx context.Context) {
+	if r.w.cfg.Listeners == nil || r.status.State != swarm.TaskStateRunning || len(r.task().Task.Networks) == 0 {
+		return
+	}
+	all, err := r.w.cfg.Listeners(ctx, r.id)
+	if err != nil {
+		r.log.Debug("reading a task's ports", "err", err) // those of its sites and published ports are known
+		return
+	}
+
+	o := state.ObservedOf(r.status)
+	others := slices.DeleteFunc(without(reachable(all), o.Listens), func(p uint16) bool { return p >= firstEphemeral })
+	slices.Sort(others)
+	others = slices.Compact(others)
+	if len(others) == 0 || len(o.Listens)+len(others) > maxRecorded {
+		return // a program listens in a large range only on demand
+	}
+
+	o.Listens = append(o.Listens, others...)
+	r.status.PortStatus = o.PortStatus()
+	r.publish()
 }
 
 // observed returns the observations in the task's status, with those of its served ports added that are in listens.

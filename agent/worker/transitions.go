@@ -175,6 +175,9 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 		r.set(ctx, swarm.TaskStateShutdown, "shutdown")
 		return nil
 	}
+	if o.task.Task.Stopped {
+		r.recordPorts(ctx)
+	}
 	r.drain(ctx, o)
 	if ctx.Err() != nil {
 		return errOrder

@@ -161,6 +161,7 @@ func (a *agent) buildSession() (err error) {
 		},
 		Watch:   a.facts.WatchSources,
 		Handler: sessionHandler{a.assignments, a},
+		Usage:   a.assignments.Gates,
 		Connected: func(addr string) {
 			if addr != "" {
 				a.worker.ReportAll()

@@ -52,6 +52,18 @@ func (a *Assigner) Index() uint64 {
 	return a.index
 }
 
+// Lists reports whether a node's assignments have a service.
+func (a *Assigner) Lists(node, service string) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+
+	r := a.rows[serviceRow][service]
+	return r != nil && slices.ContainsFunc(r.listings, func(l *listing) bool {
+		_, listens := l.topic.listeners[node]
+		return listens || l.topic == a.common
+	})
+}
+
 // Start starts with a whole view. The next update of every node is a full one.
 func (a *Assigner) Start(v state.View) {
 	a.mu.Lock()

@@ -15,7 +15,7 @@ import (
 type serviceBody struct {
 	state.AssignedService
 	networks  []string
-	published bool // has a port that all nodes publish, or sites
+	published bool // all nodes need it, as for a port that they publish, or for sites
 }
 
 // newServiceBody returns nil for a service that no node needs. A removed service keeps its names while its tasks stop,
@@ -33,6 +33,7 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 	}
 	b.Ports = portrange.Pack(ports)
 	b.Web = v.AssignedWeb(s)
+	b.Sleep = s.AssignedSleep()
 	b.published = len(b.Ports) > 0 || b.Web != nil
 	for _, p := range ports {
 		if at := state.PublishedAt(s.Spec.Labels, p); len(at) > 0 {
@@ -66,6 +67,9 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 			b.Aliases[a.Target] = a.Aliases
 		}
 	}
+	if b.Sleep != nil && len(b.networks) == 0 { // the nodes of its tasks count commands in them
+		b.published = true
+	}
 	return b
 }
 
@@ -86,7 +90,8 @@ func (b *serviceBody) same(other body) bool {
 	return b.ID == o.ID && b.Name == o.Name && b.Stack == o.Stack && b.Removed == o.Removed &&
 		slices.Equal(b.Ports, o.Ports) && maps.EqualFunc(b.PublishAt, o.PublishAt, slices.Equal) &&
 		maps.EqualFunc(b.VIPs, o.VIPs, slices.Equal) && maps.EqualFunc(b.Aliases, o.Aliases, slices.Equal) &&
-		slices.Equal(b.networks, o.networks) && b.published == o.published && reflect.DeepEqual(b.Web, o.Web)
+		slices.Equal(b.networks, o.networks) && b.published == o.published && reflect.DeepEqual(b.Web, o.Web) &&
+		reflect.DeepEqual(b.Sleep, o.Sleep)
 }
 
 // share returns the service's entry for one network.
@@ -99,6 +104,7 @@ func (b *serviceBody) share(network string) sharedService {
 		Ports:     b.Ports,
 		PublishAt: b.PublishAt,
 		Web:       b.Web,
+		Sleep:     b.Sleep,
 		VIPs:      b.VIPs[network],
 		Aliases:   b.Aliases[network],
 	}

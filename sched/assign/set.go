@@ -116,7 +116,7 @@ func (s *Set) applyShare(m share, stale *stale) error {
 	for _, o := range m.Services {
 		v := state.AssignedService{
 			ID: o.ID, Name: o.Name, Stack: o.Stack, Removed: o.Removed, Ports: portrange.Unpack(o.Ports),
-			PublishAt: o.PublishAt, Web: o.Web,
+			PublishAt: o.PublishAt, Web: o.Web, Sleep: o.Sleep,
 		}
 		if len(o.VIPs) > 0 {
 			v.VIPs = map[string][]netip.Addr{m.Network: o.VIPs}

@@ -42,6 +42,7 @@ type sharedService struct {
 	Removed   bool                    `json:"Removed,omitempty"`
 	PublishAt map[string][]netip.Addr `json:"PublishAt,omitempty"`
 	Web       *state.AssignedWeb      `json:"Web,omitempty"`
+	Sleep     *state.AssignedSleep    `json:"Sleep,omitempty"`
 }
 
 // sharedEndpoint is a state.Endpoint in one network.

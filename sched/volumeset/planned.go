@@ -24,11 +24,11 @@ func (p *Planner) awaitsFinal(s *state.VolumeSet) bool {
 		slices.ContainsFunc(s.Places(), func(id string) bool { return !s.HasFinal(id) })
 }
 
-// isStopped reports whether all services of a set belong to stopped stacks.
+// isStopped reports whether all services of a set belong to stopped or sleeping stacks.
 func (p *Planner) isStopped(s *state.VolumeSet) bool {
 	services := p.services(s)
 	return len(services) > 0 &&
-		!slices.ContainsFunc(services, func(o *state.Service) bool { return o.StackState() != state.StackStopped })
+		!slices.ContainsFunc(services, func(o *state.Service) bool { return !o.IsStopped() })
 }
 
 // lastManagerStops reports whether the swarm's only manager is shutting down cleanly. No failover can happen without

@@ -15,6 +15,7 @@ var table = []*Feature{
 	OneShots,
 	InheritedGuards,
 	ClosedMachines,
+	Sleep,
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
@@ -50,6 +51,9 @@ var OneShots = &Feature{
 
 // ClosedMachines keeps tasks from the ports of their own machines, unless their services name the machine.
 var ClosedMachines = &Feature{level: 7, name: "closing a machine's ports to its tasks"}
+
+// Sleep stops idle stacks, and makes clients wait while a stack starts.
+var Sleep = &Feature{level: 7, name: "a stack that sleeps"}
 
 // Generations lets a swarm that was never restored write its backups under names that the last release takes for
 // another swarm's. A restored swarm does so at any level, because its predecessor may return.

@@ -28,6 +28,11 @@ func (b *Backend) confine(s *state.Service) error {
 		return err
 	}
 	s.Confinement = scope.ConfinementOf(whole, s.Spec.Labels[state.LabelStack])
+
+	if why := state.WhyNoSleep(&s.Spec); why != "" && s.Confinement.Sleep > 0 {
+		return apierr.Invalid("service %s has %s, with which it cannot sleep: remove that, because an admin requires "+
+			"the stack to sleep when it is idle", s.Spec.Name, why)
+	}
 	return nil
 }
 
@@ -115,7 +120,7 @@ func replacesTasks(v state.View, s, old *state.Service) bool {
 	}
 	stays := sched.UpToDate(old.Revision(), s.Revision())
 	return slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool {
-		return shouldRun(t) && mayRun(v, t) && !stays(v.Node(t.NodeID))
+		return t.ShouldRun() && mayRun(v, t) && !stays(v.Node(t.NodeID))
 	})
 }
 

@@ -105,7 +105,7 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 func hadRun(v state.View, service string, long time.Duration, at time.Time) bool {
 	return !slices.ContainsFunc(v.TasksByService(v.ServiceByName(service).ID), func(t *state.Task) bool {
 		isEarly := t.RunningAt.IsZero() || at.Sub(t.RunningAt) < long
-		return shouldRun(t) && t.CreatedAt.Before(at) && isEarly
+		return t.ShouldRun() && t.CreatedAt.Before(at) && isEarly
 	})
 }
 

@@ -113,7 +113,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 			deploy.Say(d, state.DeployMessage{Text: text, Note: true})
 			deploy.Say(planned, state.DeployMessage{Text: text, Note: true})
 		}
-		starts := startOps(startedBy(v, stack, req))
+		starts := b.startOps(v, startedBy(v, stack, req), "a deploy")
 		if len(history) > 0 {
 			switch last := history[len(history)-1]; {
 			case len(starts) > 0:

@@ -86,7 +86,7 @@ func nodeOfReplica(v state.View, s *state.Service, place state.Place) string {
 		return place.NodeID
 	}
 	followsVolumes, _ := state.WaitsForVolumes(s)
-	isNext := shouldRun(last) && !state.Terminal(last.Status.State)
+	isNext := last.ShouldRun() && !state.Terminal(last.Status.State)
 	if isNext || !followsVolumes {
 		return last.NodeID
 	}

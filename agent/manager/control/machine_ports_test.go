@@ -52,7 +52,7 @@ func (w *world) wantMachine(when string, want bool, approved ...string) {
 	w.t.Helper()
 	v := w.store.View()
 	s := v.ServiceByName("web")
-	tasks := slices.DeleteFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return !shouldRun(t) })
+	tasks := slices.DeleteFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return !t.ShouldRun() })
 	if len(tasks) == 0 {
 		w.t.Fatalf("%s: no task runs", when)
 	}

@@ -89,7 +89,7 @@ func firstSlot(v state.View, s *state.Service) int {
 
 // hasSlot reports whether a task should run, or keeps its slot while its stack is stopped.
 func hasSlot(t *state.Task) bool {
-	return shouldRun(t) || (t.Stopped && t.DesiredState == swarm.TaskStateShutdown)
+	return t.ShouldRun() || (t.Stopped && t.DesiredState == swarm.TaskStateShutdown)
 }
 
 func (r request) startOneOff() (any, error) {
@@ -128,7 +128,7 @@ func (r request) removeOneOff() (any, error) {
 // changeOneOff changes the task of a one-off command, unless the task has been told to stop.
 func (r request) changeOneOff(edit func(*state.Task)) error {
 	return change(r.Backend, findOneOff, r.object, func(_ state.View, old *state.Task) ([]state.Op, error) {
-		if !shouldRun(old) {
+		if !old.ShouldRun() {
 			return nil, nil
 		}
 		t := old.Clone()

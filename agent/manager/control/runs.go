@@ -22,7 +22,7 @@ func (r request) listRuns() (any, error) {
 // startRun begins a run on request. Runs never overlap, whoever starts them.
 func (r request) startRun() (any, error) {
 	var run state.Run
-	err := change(r.Backend, FindService, r.object, func(_ state.View, old *state.Service) ([]state.Op, error) {
+	err := change(r.Backend, FindService, r.object, func(v state.View, old *state.Service) ([]state.Op, error) {
 		name := old.Spec.Name
 		switch job, _ := cron.JobOf(old.Spec.Labels); {
 		case !old.Mode().Job():
@@ -38,10 +38,16 @@ func (r request) startRun() (any, error) {
 			return nil, apierr.Conflict("job %s has a run in progress: see `meshswarm service logs --follow %[1]s`",
 				name)
 		}
-		if err := checkStarted(old); err != nil {
+
+		s := old.Clone()
+		if s.StackState() == state.StackAsleep { // the leader wakes the rest of the stack
+			s.Start(v.Level(), r.Now(), "job "+name)
+		}
+		awaitsStack := s.Sleep.Phase == state.SleepWaking
+		if err := checkStarted(s); err != nil && !awaitsStack {
 			return nil, err
 		}
-		s := old.Clone()
+
 		s.StartRun(time.Time{}, r.Now())
 		run = s.Runs.Current
 		return []state.Op{updateOp(s)}, nil

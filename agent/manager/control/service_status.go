@@ -65,7 +65,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 		switch {
 		case t.Status.State == swarm.TaskStateComplete:
 			st.CompletedTasks++
-		case t.Status.State == swarm.TaskStateRunning && shouldRun(t) && !unreachable(v, t):
+		case t.Status.State == swarm.TaskStateRunning && t.ShouldRun() && !unreachable(v, t):
 			st.RunningTasks++
 		}
 		if l := last[t.NodeID]; l == nil || isLater(t, l) {
@@ -85,7 +85,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 			}
 		}
 	}
-	if s.Idle() || s.StackState() == state.StackStopped {
+	if s.Idle() || s.IsStopped() {
 		st.DesiredTasks = 0
 	}
 	return st
@@ -94,13 +94,9 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 // isLater reports whether a task has changed after another. Within one commit, the task that should run is the later.
 func isLater(t, other *state.Task) bool {
 	if t.Version.Index == other.Version.Index {
-		return shouldRun(t)
+		return t.ShouldRun()
 	}
 	return t.Version.Index > other.Version.Index
-}
-
-func shouldRun(t *state.Task) bool {
-	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete) && !t.Unreachable
 }
 
 // shouldHaveRun reports whether a node's last task of a service should run, or has permanently failed where one should
@@ -112,7 +108,7 @@ func shouldHaveRun(t *state.Task) bool {
 	case swarm.TaskStateFailed, swarm.TaskStateRejected:
 		return !t.Evicted && t.DesiredState != swarm.TaskStateRemove
 	}
-	return shouldRun(t)
+	return t.ShouldRun()
 }
 
 // Replicas returns how many tasks of a service should run, and how many do. Tasks that have done their work and are not

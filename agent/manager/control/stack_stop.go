@@ -46,10 +46,10 @@ func (b *Backend) stop(stack string, force bool) error {
 				return nil, err
 			}
 			s := old.Clone()
-			s.Stopped, s.Starting, s.Rebalance = b.Now(), false, nil
+			s.Stop(b.Now())
 			ops = append(ops, updateOp(s))
 			for _, t := range v.TasksByService(s.ID) {
-				if t.OneOff && shouldRun(t) {
+				if t.OneOff && t.ShouldRun() {
 					t = t.Clone()
 					endOneOff(t)
 					ops = append(ops, updateOp(t))
@@ -62,30 +62,19 @@ func (b *Backend) stop(stack string, force bool) error {
 
 // checkFilesStay refuses to stop a service whose tasks have files in unnamed volumes that end with them.
 func (b *Backend) checkFilesStay(v state.View, s *state.Service) error {
-	keepsAll := state.KeepsUnnamed(s.Spec.Labels) && s.Spec.Labels[state.LabelUnnamedGeneration] != ""
-	if keepsAll || s.Mode().Job() {
+	path := v.PathLostInStop(s)
+	if path == "" {
 		return nil
 	}
-	for _, t := range v.TasksByService(s.ID) {
-		n := v.Node(t.NodeID)
-		if n == nil || t.Hook || !shouldRun(t) {
-			continue
-		}
-		for _, p := range n.Paths {
-			if p.Kind == state.PathDropped && p.Service == s.Spec.Name {
-				return apierr.Invalid("service %s would lose its files in %s, because its next task gets a new "+
-					"unnamed volume: save them with `%s` and mount a named volume there, or stop the stack with "+
-					"--force", s.Spec.Name, p.Path, api.SaveCommand(s.Spec.Name, p.Path, b.scope != nil))
-			}
-		}
-	}
-	return nil
+	return apierr.Invalid("service %s would lose its files in %s, because its next task gets a new unnamed volume: "+
+		"save them with `%s` and mount a named volume there, or stop the stack with --force", s.Spec.Name, path,
+		api.SaveCommand(s.Spec.Name, path, b.scope != nil))
 }
 
 func (b *Backend) start(stack string) error {
 	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		services, err := findStack(v, stack)
-		return startOps(services), err
+		return b.startOps(v, services, "a command"), err
 	})
 }
 
@@ -97,12 +86,13 @@ func startedBy(v state.View, stack string, req api.DeployRequest) []*state.Servi
 	})
 }
 
-// startOps returns the changes that start those of the services that are stopped.
-func startOps(services []*state.Service) (ops []state.Op) {
+// startOps returns the changes that start those of the services that are stopped or asleep. cause is as in
+// state.Sleep.
+func (b *Backend) startOps(v state.View, services []*state.Service, cause string) (ops []state.Op) {
 	for _, old := range services {
-		if old.StackState() == state.StackStopped {
+		if old.IsStopped() {
 			s := old.Clone()
-			s.Starting = true
+			s.Start(v.Level(), b.Now(), cause)
 			ops = append(ops, updateOp(s))
 		}
 	}
@@ -124,7 +114,8 @@ func servicesOf(v state.View, stack string) []*state.Service {
 	})
 }
 
-// followStack stops a service that joins a stopped stack, and starts a service that leaves one. old is nil for a new
+// followStack stops a service that joins a stopped stack, and starts a service that leaves one. It wakes a
+// sleeping service, so that its change is judged; the leader then wakes the rest of the stack. old is nil for a new
 // service. It returns a warning if the service stays stopped. It skips a deploy's changes, because submitting the
 // deploy has already started those services.
 func (b *Backend) followStack(v state.View, s, old *state.Service) []string {
@@ -133,12 +124,15 @@ func (b *Backend) followStack(v state.View, s, old *state.Service) []string {
 	}
 	stack := s.Spec.Labels[state.LabelStack]
 	if old == nil || old.Spec.Labels[state.LabelStack] != stack {
-		s.Starting = !s.Stopped.IsZero()
+		s.Starting, s.Sleep = !s.Stopped.IsZero(), state.Sleep{}
 		for _, o := range servicesOf(v, stack) {
 			if o.StackState() == state.StackStopped {
 				s.Stopped, s.Starting = o.Stopped, false
 			}
 		}
+	}
+	if s.StackState() == state.StackAsleep {
+		s.Start(v.Level(), b.Now(), "an update of service "+s.Spec.Name)
 	}
 	if s.StackState() != state.StackStopped {
 		return nil
@@ -153,6 +147,8 @@ func checkStarted(s *state.Service) error {
 	switch s.StackState() {
 	case state.StackStopped:
 		return apierr.Conflict("stack %s is stopped: start it with `meshswarm stack start %[1]s`", stack)
+	case state.StackAsleep:
+		return apierr.Conflict("stack %s is asleep: wake it with `meshswarm stack start %[1]s`", stack)
 	case state.StackStarting:
 		return apierr.Conflict("stack %s is still starting: see `meshswarm service explain %s`", stack, s.Spec.Name)
 	}

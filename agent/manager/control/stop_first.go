@@ -24,7 +24,7 @@ func StopFirst(v state.View) (serviceIDs []string) {
 // mayHaveData reports whether a task is a running replica with a volume that has data, or may get some when it stops.
 func mayHaveData(v state.View, s *state.Service, t *state.Task) bool {
 	n := v.Node(t.NodeID)
-	if t.Hook || !shouldRun(t) || t.Status.State != swarm.TaskStateRunning || n == nil {
+	if t.Hook || !t.ShouldRun() || t.Status.State != swarm.TaskStateRunning || n == nil {
 		return false
 	}
 	if !state.ObservedOf(t.Status).NoVolumes {

@@ -212,7 +212,7 @@ func unreachable(v state.View, t *state.Task) bool {
 	if n == nil {
 		return false
 	}
-	onDownNode := shouldRun(t) && n.Status.State == swarm.NodeStateDown
+	onDownNode := t.ShouldRun() && n.Status.State == swarm.NodeStateDown
 	mayRun := state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) && !state.Terminal(t.Status.State)
 	return mayRun && (t.Unreachable || onDownNode)
 }
@@ -289,5 +289,5 @@ func (v *taskView) upToDate(s *state.Service, t *state.Task) bool {
 func (v *taskView) nodeLeft(t *state.Task) bool {
 	n := v.Node(t.NodeID)
 	left := isDown(n) || n.Spec.Availability == swarm.NodeAvailabilityDrain
-	return left && !shouldRun(t)
+	return left && !t.ShouldRun()
 }

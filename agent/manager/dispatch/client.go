@@ -63,6 +63,8 @@ type ClientConfig struct {
 	Handler Handler
 	// NewSet returns an empty set for a session that is not resumed; nil means assign.NewSet.
 	NewSet func() AssignmentSet
+	// Usage, if set, has the services that are in use on the node.
+	Usage UsageSource
 	// Renew, if set, is called when the node needs a new certificate.
 	Renew func()
 	// Trust, if set, is called with the certificates of the CAs that the node must trust from now on.

@@ -161,6 +161,8 @@ const endingTimeout = 200 * time.Millisecond
 // send is the session's only writer. It sends facts, statuses, queued messages and heartbeats, and a final Ending
 // message when the node's process stops.
 func (s *clientSession) send(first upMessage) error {
+	usage := newUsageSender(s.cfg.Usage)
+	first.Usage = usage.news()
 	if err := s.sendFirst(first); err != nil {
 		return err
 	}
@@ -197,8 +199,15 @@ func (s *clientSession) send(first upMessage) error {
 			err = send(m)
 		case <-s.lowWater.wake:
 			if applied, asks := s.lowWater.take(); applied != 0 || len(asks) > 0 {
-				err = send(upMessage{Applied: applied, Ask: asks})
+				err = send(upMessage{Applied: applied, Ask: asks, Usage: usage.news()})
 			}
+		case <-usage.changed:
+			usage.pause()
+			if news := usage.news(); news != nil {
+				err = send(upMessage{Usage: news})
+			}
+		case <-usage.paused:
+			usage.resume()
 		case <-s.outbox.wake:
 			if batch, statuses := s.outbox.take(); len(statuses) > 0 {
 				err = send(upMessage{Batch: batch, Statuses: statuses})

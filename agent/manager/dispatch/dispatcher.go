@@ -77,10 +77,11 @@ type Config struct {
 // Dispatcher serves the sessions of all nodes while this manager leads. Its handlers stay registered; each Run is one
 // term of leadership. Between terms the handlers answer with the leader's address.
 type Dispatcher struct {
-	cfg        Config
-	log        *slog.Logger
-	logLimiter *rpc.LogLimiter
-	metrics    *metrics
+	cfg          Config
+	log          *slog.Logger
+	logLimiter   *rpc.LogLimiter
+	metrics      *metrics
+	usageChanged chan struct{} // capacity 1
 
 	mu   sync.Mutex
 	term *term // nil while this manager does not lead
@@ -96,7 +97,7 @@ func New(cfg Config) (*Dispatcher, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	log := cfg.Logger.With("component", "dispatch")
-	d := &Dispatcher{cfg: cfg, log: log, logLimiter: rpc.NewLogLimiter(log)}
+	d := &Dispatcher{cfg: cfg, log: log, logLimiter: rpc.NewLogLimiter(log), usageChanged: make(chan struct{}, 1)}
 	var err error
 	d.metrics, err = newMetrics(cfg.Registry, d.sessionCount)
 	return d, err

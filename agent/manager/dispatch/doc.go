@@ -15,6 +15,7 @@
 //	arrival.go           how long a new leader waits for nodes; client_follow.go: how they learn of it
 //	low_water.go         when a change is in effect on all nodes. A task's stop signal waits for that, so that no
 //	                     client still connects to it
+//	usage.go             how the leader learns that a stack is idle, or has to wake up
 //	cloned_node.go       how a clone is told from a node that has moved
 //
 // # A new message between nodes

@@ -85,6 +85,8 @@ type upMessage struct {
 	Ending   bool         `json:"Ending,omitempty"` // the node's process shuts down cleanly; its tasks continue
 	// Absence, with Ending, is how long it may take to come back, because it is being upgraded.
 	Absence time.Duration `json:"Absence,omitempty"`
+	// Usage replaces the services that are in use on the node (usage.go). A session begins with none.
+	Usage *map[string]string `json:"Usage,omitempty"`
 	// Digest, in the first message, describes the assignments that the node has already.
 	Digest *assign.Digest `json:"Digest,omitempty"`
 	// CanStretch, in the first message, says that the node follows downMessage.Stretch, as all nodes do. Only leaders

@@ -61,10 +61,11 @@ type session struct {
 	ack          uint64
 	lowWaterMark uint64 // to be sent; 0: none
 	toOpen       []openRequest
-	mustRenew    bool           // the node must get a certificate of another CA now
-	heard        time.Time      // when the last message came, by the machine's clock
-	cloneNote    reason.Message // see noteClone
-	cloneTimer   *time.Timer    // ends cloneNote
+	mustRenew    bool              // the node must get a certificate of another CA now
+	heard        time.Time         // when the last message came, by the machine's clock
+	usage        map[string]string // see upMessage.Usage; it is replaced, never changed
+	cloneNote    reason.Message    // see noteClone
+	cloneTimer   *time.Timer       // ends cloneNote
 }
 
 // maxMessages limits the messages of one node in a second.
@@ -164,6 +165,7 @@ func (s *session) serve(parent context.Context) error {
 		if err := s.term.addSession(s); err != nil {
 			return err
 		}
+		wakeup.Send(s.term.usageChanged)
 		s.assignments.Resume(first.Digest)
 		if err := s.welcome(ctx); err != nil {
 			return err
@@ -190,6 +192,7 @@ func (s *session) readFirst() (upMessage, error) {
 		return first, errors.New("read facts: the first message holds none")
 	}
 	timer.Stop()
+	s.setUsage(first.Usage)
 	return first, s.setFacts(*first.Facts)
 }
 
@@ -244,6 +247,7 @@ func (s *session) handle(m upMessage) error {
 		s.schedule(func() { s.full = true })
 		s.markChanged()
 	}
+	s.setUsage(m.Usage) // before Applied, which tells the leader that it has all clients
 	if m.Applied != 0 {
 		s.term.lowWater.applied(s, m.Applied)
 	}

@@ -156,6 +156,7 @@ func (t *term) removeSession(s *session) {
 		last := t.lastContact[s.node]
 		last.closed = last.at.IsZero() || t.cfg.Clock.Now().Sub(last.at) < 2*t.period()
 		t.lastContact[s.node] = last
+		wakeup.Send(t.usageChanged)
 	}
 	t.lowWater.removeSession(s)
 	t.round.done(s.node)

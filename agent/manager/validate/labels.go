@@ -32,7 +32,7 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 	}
 
 	for _, validate := range []func(*swarm.ServiceSpec) error{
-		validateCopies, validateVolumePlacement, validateSites, validateRebalance,
+		validateCopies, validateVolumePlacement, validateSites, validateRebalance, validateSleep,
 	} {
 		if err := validate(s); err != nil {
 			return err
@@ -69,6 +69,14 @@ func validateRebalance(s *swarm.ServiceSpec) error {
 	if s.Labels[state.LabelRebalance] == state.RebalanceAuto && s.Mode.Replicated == nil {
 		return apierr.Invalid("invalid label %s=%q: only replicated services can be rebalanced", state.LabelRebalance,
 			state.RebalanceAuto)
+	}
+	return nil
+}
+
+func validateSleep(s *swarm.ServiceSpec) error {
+	if why := state.WhyNoSleep(s); why != "" && s.Labels[state.LabelSleep] != "" {
+		return apierr.Invalid("service %s cannot sleep, because it has %s: change that, or remove the label %s", s.Name,
+			why, state.LabelSleep)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
@@ -40,12 +42,16 @@ type assignmentsConfig struct {
 	log    *slog.Logger
 	// sites may be nil.
 	sites *site.Server
+	// gates become Assignments.Gates. nil stands for new ones.
+	gates *gate.Set
 }
 
 // Assignments holds what the leader assigned last, and applies it: first the tables of the data plane, then the mesh's
 // peers, then the tasks, so that no task starts before its packets can be routed.
 type Assignments struct {
 	assignmentsConfig
+	// Gates stand before the services that may sleep, or are being started.
+	Gates *gate.Set
 
 	dirty chan struct{} // capacity 1: there is something to save
 
@@ -66,6 +72,7 @@ type Assignments struct {
 func newAssignments(c assignmentsConfig) *Assignments {
 	return &Assignments{
 		assignmentsConfig: c,
+		Gates:             cmp.Or(c.gates, gate.NewSet()),
 		dirty:             make(chan struct{}, 1),
 		networks:          builtNetworks{},
 		synced:            make(chan struct{}),
@@ -160,19 +167,26 @@ func (as *Assignments) applyLocked(a state.Assignments, between func()) {
 		as.egress(a)
 	}
 	v := view{Assignments: a, self: as.nodeID, built: as.networks}
-	t := v.tables()
-	if as.sites != nil {
-		as.sites.Assign(a) // before its ports open
-		v.addSites(t, as.sites)
-	}
-	as.tables(t)
-	peers, err := v.peers()
-	if err = errors.Join(err, as.peers(peers)); err != nil {
-		as.log.Error("set the mesh's peers", "err", err)
-	}
+	specs, members := v.gates()
+	as.Gates.Apply(specs, members, func() { as.route(v) })
 	between()
 	if concernsTasks {
 		as.tasks(a.Tasks)
+	}
+}
+
+// route gives the sites, the stack and the mesh their parts of the assignments.
+func (as *Assignments) route(v view) {
+	t := v.tables()
+	if as.sites != nil {
+		as.sites.Assign(v.Assignments) // before its ports open
+		v.addSites(t, as.sites)
+	}
+	as.tables(t)
+
+	peers, err := v.peers()
+	if err = errors.Join(err, as.peers(peers)); err != nil {
+		as.log.Error("set the mesh's peers", "err", err)
 	}
 }
 

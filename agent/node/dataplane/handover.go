@@ -42,6 +42,7 @@ func (p *Plane) HandOver(next *handover.Conn) error {
 	}
 	h, earlier := p.Stack.HandOver(packets)
 	p.Web.Retire()
+	p.gates.Retire()
 	p.stopMesh()
 	<-p.meshEnded
 	fds = nil

@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 	"github.com/meshswarm/meshswarm/secrets/sealedfile"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -74,6 +75,7 @@ type Plane struct {
 	Firewall *firewall.Firewall
 
 	egress *egressLists
+	gates  *gate.Set
 	cfg    Config
 	prober *prober
 	// These are set by Start.
@@ -85,7 +87,7 @@ type Plane struct {
 // New constructs a data plane, and reads or makes the node's mesh key. Nothing runs yet.
 func New(c Config) (*Plane, error) {
 	s := c.Settings
-	p := &Plane{cfg: c, Budget: newBudget(), Firewall: firewall.New(s.Logger)}
+	p := &Plane{cfg: c, Budget: newBudget(), Firewall: firewall.New(s.Logger), gates: gate.NewSet()}
 	served := newServedPorts(c.Sockets, c.HTTPProxy)
 	p.Firewall.SetServed(served.has)
 	p.egress = newEgressLists(p.Firewall, p.sandboxDir, s.Logger)
@@ -106,11 +108,12 @@ func New(c Config) (*Plane, error) {
 		Distance:        p.Mesh.Distance,
 		Keys:            c.WebKeys,
 		Budget:          p.Budget,
+		Gates:           p.gates,
 		Record:          c.RecordRequest,
 		Logger:          s.Logger.With("component", "web"),
 	})
 	assignments := c.assignments()
-	assignments.tables, assignments.sites = p.Stack.SetTables, p.Web
+	assignments.tables, assignments.sites, assignments.gates = p.Stack.SetTables, p.Web, p.gates
 	assignments.egress = func(a state.Assignments) {
 		served.assign(a)
 		p.egress.assign(a)
@@ -144,6 +147,7 @@ func (p *Plane) buildMesh() (err error) {
 		MTU:          config.DefaultMTU,
 		Sockets:      portSockets{c.Sockets},
 		Budget:       p.Budget,
+		Gates:        p.gates,
 		PublishAddr:  s.Publish,
 		PortsChanged: c.PortsChanged,
 		Fenced:       c.Fenced,

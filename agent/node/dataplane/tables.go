@@ -106,6 +106,9 @@ func (v view) ingressPorts(s state.AssignedService, tasks []state.Endpoint) []ne
 			continue
 		}
 		port := newPort(p, s.Name, backends)
+		if s.Sleep != nil {
+			port.ServiceID, port.Waits = s.ID, s.Sleep.Phase != ""
+		}
 		if len(s.PublishAt) > 0 {
 			port.At = s.PublishAt[state.PortName(p)]
 		}

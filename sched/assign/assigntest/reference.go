@@ -63,7 +63,7 @@ func NewIndex(v state.View) *Index {
 	}
 	for _, s := range v.Services() {
 		row := newService(s)
-		row.Web = v.AssignedWeb(s)
+		row.Web, row.Sleep = v.AssignedWeb(s), s.AssignedSleep()
 		x.services = append(x.services, row)
 	}
 	for _, t := range v.Tasks() {
@@ -233,7 +233,7 @@ func (x *Index) Assign(nodeID string) state.Assignments {
 	}
 	// All nodes know the ingress network, but only what has to do with published ports in it.
 	for _, s := range x.services {
-		published := len(s.Ports) > 0 || s.Web != nil
+		published := len(s.Ports) > 0 || s.Web != nil || (s.Sleep != nil && len(s.networks) == 0)
 		knows := func(id string) bool { return own[id] || (published && id == x.ingress) }
 		if published || slices.ContainsFunc(slices.Collect(maps.Keys(s.networks)), knows) {
 			row := s.AssignedService

@@ -1,0 +1,220 @@
+package gate
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+const (
+	// Patience is how long a client waits at most.
+	Patience = 3 * time.Minute
+	// MaxWaiting limits the clients that wait at one gate.
+	MaxWaiting = 1024
+)
+
+// The errors of Gate.Wait, besides that of its context.
+var (
+	ErrCrowded  = errors.New("too many clients wait for the service to start")
+	ErrTimeout  = errors.New("the service has not started in time")
+	ErrReplaced = errors.New("another agent has taken over before the service has started")
+)
+
+// Spec is what a gate has to do.
+type Spec struct {
+	// Stack is the service's stack, whose own tasks bypass the gate.
+	Stack string
+	// Idle is how long the service counts as used after its last client has left. With 0, no use is reported.
+	Idle time.Duration
+	// Closed makes new clients wait. Since tells one closure from the next. If Limit is not 0, the gate opens by itself
+	// after that time, so that a node without a leader serves again.
+	Closed bool
+	Since  time.Time
+	Limit  time.Duration
+}
+
+// Cause describes a client, in words that continue "woken by". It is called only for the first one after an idle time.
+// A client whose Cause is nil keeps a stack awake, but does not wake it.
+type Cause func() string
+
+// A Gate stands before one service. A nil Gate is always open, and counts nothing. It is safe for concurrent use.
+type Gate struct {
+	set     *Set
+	service string
+
+	mu      sync.Mutex
+	spec    Spec
+	opened  chan struct{} // nil while the gate is open; closed when it opens
+	waiting int
+	clients int       // also those that wait
+	left    time.Time // when the last one left
+	used    bool      // it is in the set's report
+	cause   string
+	idle    *time.Timer // runs while used is set
+}
+
+// Enter counts a client until Leave is called, and reports whether the gate is open. If it is not, the client has to
+// Wait.
+func (g *Gate) Enter(cause Cause) (open bool) {
+	if g == nil {
+		return true
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.clients++
+	g.reportLocked(cause)
+	return g.opened == nil
+}
+
+// Leave ends what Enter has begun.
+func (g *Gate) Leave() {
+	if g == nil {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.clients--
+	if g.clients > 0 {
+		return
+	}
+	g.left = time.Now()
+	if g.used && g.idle == nil {
+		g.idle = time.AfterFunc(g.spec.Idle, g.checkIdle)
+	}
+}
+
+// Wait returns nil when the gate opens, or is open.
+func (g *Gate) Wait(ctx context.Context) error {
+	opened, err := g.beginWait()
+	if opened == nil {
+		return err
+	}
+	defer g.endWait()
+
+	select {
+	case <-opened:
+		return nil
+	case <-time.After(Patience):
+		return ErrTimeout
+	case <-g.set.replaced:
+		return ErrReplaced
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Pass is Enter and Wait. Unless it returns an error, the caller has to call Leave.
+func (g *Gate) Pass(ctx context.Context, cause Cause) error {
+	if g.Enter(cause) {
+		return nil
+	}
+
+	err := g.Wait(ctx)
+	if err != nil {
+		g.Leave()
+	}
+	return err
+}
+
+// beginWait returns nil if the client need not wait, or may not.
+func (g *Gate) beginWait() (opened <-chan struct{}, _ error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	switch {
+	case g.opened == nil:
+		return nil, nil
+	case g.waiting == MaxWaiting:
+		return nil, ErrCrowded
+	}
+	g.waiting++
+	return g.opened, nil
+}
+
+func (g *Gate) endWait() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.waiting--
+}
+
+// reportLocked reports a use, unless the set already has it.
+func (g *Gate) reportLocked(cause Cause) {
+	isNews := !g.used || (g.cause == "" && cause != nil)
+	if !isNews || g.spec.Idle == 0 {
+		return
+	}
+
+	g.used = true
+	if cause != nil {
+		g.cause = cause()
+	}
+	g.set.report(g, g.cause)
+}
+
+// checkIdle withdraws the report if the idle time has passed. Clients that come and go do not move the timer.
+func (g *Gate) checkIdle() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.checkIdleLocked()
+}
+
+func (g *Gate) checkIdleLocked() {
+	if g.idle != nil {
+		g.idle.Stop()
+		g.idle = nil
+	}
+	if !g.used || (g.clients > 0 && g.spec.Idle > 0) {
+		return // Leave starts the timer again
+	}
+
+	if rest := g.spec.Idle - time.Since(g.left); rest > 0 {
+		g.idle = time.AfterFunc(rest, g.checkIdle)
+		return
+	}
+	g.used, g.cause = false, ""
+	g.set.withdraw(g)
+}
+
+// follow takes a new spec, and closes the gate if that says so. It does not open the gate.
+func (g *Gate) follow(spec Spec) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	last := g.spec
+	g.spec = spec
+	if spec.Idle != last.Idle {
+		g.checkIdleLocked()
+		if g.clients > 0 {
+			g.reportLocked(nil)
+		}
+	}
+
+	if !spec.Closed || spec.closesLike(last) {
+		return
+	}
+	if g.opened == nil {
+		g.opened = make(chan struct{})
+	}
+	if spec.Limit > 0 {
+		time.AfterFunc(spec.Limit, func() { g.openIf(spec.closesLike) })
+	}
+}
+
+// closesLike reports whether both specs describe the same closure.
+func (s Spec) closesLike(other Spec) bool {
+	return s.Closed && other.Closed && s.Since.Equal(other.Since) && s.Limit == other.Limit
+}
+
+// openIf opens the gate if its present spec meets a condition.
+func (g *Gate) openIf(condition func(Spec) bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	if g.opened != nil && condition(g.spec) {
+		close(g.opened)
+		g.opened = nil
+	}
+}

@@ -1,0 +1,136 @@
+package gate
+
+import (
+	"maps"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+)
+
+// Set has the gates of a node. A nil Set has none. It is safe for concurrent use, but calls of Apply must not overlap.
+type Set struct {
+	table    atomic.Pointer[table]
+	changed  chan struct{} // capacity 1: Usage has changed
+	replaced chan struct{} // closed by Retire
+	retiring sync.Once
+
+	mu sync.Mutex
+	// used has the causes of the gates in use. A gate that has left the table stays until its idle time has passed.
+	used map[*Gate]string
+}
+
+// table is immutable.
+type table struct {
+	gates   map[string]entry      // by service
+	members map[netip.Addr]string // the stacks of tasks
+}
+
+type entry struct {
+	*Gate
+	stack string
+}
+
+// NewSet returns a Set without gates.
+func NewSet() *Set {
+	return &Set{changed: make(chan struct{}, 1), replaced: make(chan struct{}), used: map[*Gate]string{}}
+}
+
+// Apply gives each service in specs a gate, and removes the others. members has the stacks of tasks, by their
+// addresses. Apply calls route after it has closed gates, and before it opens any, so that no client passes while the
+// routes to its service are missing.
+//
+// The first call counts each service as just used, because an earlier process may have had clients.
+func (s *Set) Apply(specs map[string]Spec, members map[netip.Addr]string, route func()) {
+	last := s.table.Load()
+	isFirst := last == nil
+	if isFirst {
+		last = &table{}
+	}
+
+	next := &table{gates: make(map[string]entry, len(specs)), members: members}
+	for service, spec := range specs {
+		g := last.gates[service].Gate
+		if g == nil {
+			g = &Gate{set: s, service: service}
+		}
+		g.follow(spec)
+		next.gates[service] = entry{g, spec.Stack}
+
+		if isAsleep := spec.Closed && spec.Limit == 0; isFirst && !isAsleep {
+			g.Enter(nil)
+			g.Leave()
+		}
+	}
+	s.table.Store(next.with(last))
+
+	route()
+
+	s.table.Store(next)
+	for service, g := range last.gates {
+		if !specs[service].Closed {
+			g.openIf(func(Spec) bool { return true })
+		}
+	}
+}
+
+// with returns a table that also has the gates which only last has.
+func (t *table) with(last *table) *table {
+	both := &table{gates: map[string]entry{}, members: t.members}
+	maps.Copy(both.gates, last.gates)
+	maps.Copy(both.gates, t.gates)
+	return both
+}
+
+// Of returns the gate that a service's clients have to pass, or nil. task is the client's address if it is a task, and
+// otherwise the zero Addr.
+func (s *Set) Of(service string, task netip.Addr) *Gate {
+	if s == nil {
+		return nil
+	}
+	t := s.table.Load()
+	if t == nil {
+		return nil
+	}
+
+	e := t.gates[service]
+	if task.IsValid() && t.members[task] == e.stack {
+		return nil
+	}
+	return e.Gate
+}
+
+// Usage returns the services that are in use, each with the Cause of its first client, which may be empty.
+func (s *Set) Usage() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	usage := make(map[string]string, len(s.used))
+	for g, cause := range s.used {
+		usage[g.service] = max(usage[g.service], cause) // a service may have lost its gate, and got a new one
+	}
+	return usage
+}
+
+// Changed returns a channel that gets a value after Usage has changed. It is for one receiver.
+func (s *Set) Changed() <-chan struct{} { return s.changed }
+
+// Retire makes all clients that wait, or would have to, give up. Call it when no further Apply will come.
+func (s *Set) Retire() { s.retiring.Do(func() { close(s.replaced) }) }
+
+func (s *Set) report(g *Gate, cause string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.used[g] = cause
+	wakeup.Send(s.changed)
+}
+
+func (s *Set) withdraw(g *Gate) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	delete(s.used, g)
+	wakeup.Send(s.changed)
+}

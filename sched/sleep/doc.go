@@ -1,0 +1,15 @@
+// Package sleep decides when a stack sleeps and wakes up, and how long its clients wait after any start.
+//
+// A sleeping stack is a stopped one, so package sched ends and resumes its tasks in their order. This package only
+// moves the services through the phases of state.Sleep:
+//
+//	awake ──idle──► closing ──no node has had a client──► asleep ──needed──► waking ──it serves──► awake
+//	  ▲────a client────┘                                                        ▲──`stack start`, a deploy
+//
+// In each phase except awake, the nodes make new clients wait (netstack/gate). Closing exists because a client may
+// arrive while the leader decides: the stack is stopped only when all nodes have closed their gates, and none has
+// reported a use up to then.
+//
+// stack.decide is a function of the store, the nodes' Usage and the time, so a new leader continues where the last one
+// stopped. Keeper calls it for the stacks in which something has changed or is due.
+package sleep

@@ -1,0 +1,243 @@
+package sleep
+
+import (
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/cron"
+)
+
+const (
+	// closingPoll is how often a closing stack is checked, and restlessPoll how often an idle one that cannot sleep is.
+	closingPoll  = 20 * time.Millisecond
+	restlessPoll = 5 * time.Second
+)
+
+// Usage is what the nodes have reported about their clients.
+type Usage struct {
+	// Causes has the IDs of the services that are in use, each with a state.Sleep.Cause. An empty cause keeps a stack
+	// awake, but does not wake it.
+	Causes map[string]string
+	// Complete is set if each node that is not down has reported.
+	Complete bool
+	// Applied is the index up to which the store is in effect on all those nodes. Causes has all uses before that.
+	Applied uint64
+}
+
+// stack has the inputs of a decision about one stack, and collects its result.
+type stack struct {
+	view  state.View
+	usage Usage
+	now   time.Time
+	name  string
+	// services are those that sleep together. temporary ones belong to a `run`, and are never stopped.
+	services, temporary []*state.Service
+
+	ops []state.Op
+	// next is when the stack has to be checked again if nothing changes; zero is never.
+	next time.Time
+}
+
+// add adds one of the stack's services. One that a user has stopped stays so, and does not count.
+func (st *stack) add(s *state.Service) {
+	switch {
+	case s.PendingDelete, s.StackState() == state.StackStopped:
+	case s.Spec.Labels[state.LabelTemporary] != "":
+		st.temporary = append(st.temporary, s)
+	default:
+		st.services = append(st.services, s)
+	}
+}
+
+// decide sets ops and next.
+func (st *stack) decide() {
+	switch {
+	case st.has(state.SleepAsleep):
+		st.whileAsleep()
+	case st.has(state.SleepClosing):
+		st.whileClosing()
+	case st.has(state.SleepWaking):
+		st.whileWaking()
+	case st.sleepAfter() > 0:
+		st.whileAwake()
+	}
+}
+
+func (st *stack) has(phase state.SleepPhase) bool {
+	return slices.ContainsFunc(st.services, func(s *state.Service) bool { return s.Sleep.Phase == phase })
+}
+
+// isWatched reports whether the stack's tasks and clients matter to decide.
+func (st *stack) isWatched() bool {
+	hasPhase := func(s *state.Service) bool { return s.Sleep.Phase != "" }
+	return st.sleepAfter() > 0 || slices.ContainsFunc(st.services, hasPhase)
+}
+
+// sleepAfter returns the stack's idle time, or 0 if one of its services never sleeps.
+func (st *stack) sleepAfter() (longest time.Duration) {
+	for _, s := range st.services {
+		after := s.SleepAfter()
+		if after == 0 {
+			return 0
+		}
+		longest = max(longest, after)
+	}
+	return longest
+}
+
+// use reports whether a node has a client of the stack, and what one of them is.
+func (st *stack) use() (cause string, isUsed bool) {
+	for _, s := range st.services {
+		c, ok := st.usage.Causes[s.ID]
+		cause, isUsed = max(cause, c), isUsed || ok
+	}
+	return cause, isUsed
+}
+
+func (st *stack) whileAwake() {
+	if _, isUsed := st.use(); isUsed {
+		return
+	}
+
+	switch due := st.lastWork().Add(st.sleepAfter()); {
+	case due.After(st.now):
+		st.checkAt(due)
+	case !st.usage.Complete || !st.isAtRest():
+		st.checkAt(st.now.Add(restlessPoll))
+	default:
+		st.changeAll(func(s *state.Service) { st.enter(s, state.SleepClosing) })
+	}
+}
+
+func (st *stack) whileClosing() {
+	var modified uint64
+	isWhole, isOverdue := true, false
+	for _, s := range st.services {
+		modified = max(modified, s.Modified)
+		isWhole = isWhole && s.Sleep.Phase == state.SleepClosing && !s.UpdatedAt.After(s.Sleep.Since)
+		isOverdue = isOverdue || st.isOverdue(s)
+	}
+	_, isUsed := st.use()
+
+	switch {
+	case isUsed, !isWhole, isOverdue, st.sleepAfter() == 0, !st.isAtRest():
+		for _, s := range st.services {
+			if s.Sleep.Phase == state.SleepClosing {
+				st.change(s, func(s *state.Service) { st.enter(s, "") })
+			}
+		}
+	case st.usage.Complete && st.usage.Applied >= modified:
+		st.changeAll(func(s *state.Service) {
+			s.Stopped = st.now
+			st.enter(s, state.SleepAsleep)
+		})
+	default:
+		st.checkAt(st.now.Add(closingPoll))
+	}
+}
+
+func (st *stack) whileAsleep() {
+	cause := st.need()
+	if cause == "" {
+		return
+	}
+
+	for _, s := range st.services {
+		if s.Sleep.Phase == state.SleepAsleep {
+			st.change(s, func(s *state.Service) { s.Start(st.view.Level(), st.now, cause) })
+		}
+	}
+}
+
+// need returns why a sleeping stack has to wake up, or "".
+func (st *stack) need() (cause string) {
+	for _, s := range st.services {
+		switch {
+		case s.Sleep.Phase == state.SleepWaking && s.Sleep.Cause != "":
+			return s.Sleep.Cause
+		case s.Sleep.Phase != state.SleepAsleep, s.SleepAfter() == 0:
+			cause = "a change of service " + s.Spec.Name
+		}
+	}
+	if cause != "" {
+		return cause
+	}
+
+	if cause, _ := st.use(); cause != "" {
+		return cause
+	}
+	if slices.ContainsFunc(st.view.Deploys(st.name), (*state.Deploy).Unfinished) {
+		return "a deploy"
+	}
+	for _, s := range slices.Concat(st.services, st.temporary) {
+		isCommand := func(t *state.Task) bool { return t.OneOff && !t.Files && isLive(t) }
+		if slices.ContainsFunc(st.view.TasksByService(s.ID), isCommand) {
+			return "a one-off command"
+		}
+		if st.isDue(s) {
+			return "job " + s.Spec.Name
+		}
+	}
+	return ""
+}
+
+// isDue reports whether a scheduled job has to run now. Otherwise the stack is checked again when it has to.
+func (st *stack) isDue(s *state.Service) bool {
+	if !state.Scheduled(&s.Spec) {
+		return false
+	}
+	job, _ := cron.JobOf(s.Spec.Labels) // the scheduler reports the error
+
+	switch next := job.Next(s.Runs.Checked); {
+	case s.Runs.Current.Exists():
+		return true
+	case next.IsZero():
+	case next.After(st.now):
+		st.checkAt(next)
+	case st.view.Cluster().IsOnHold():
+		st.checkAt(st.now.Add(restlessPoll))
+	default:
+		return true
+	}
+	return false
+}
+
+// isOverdue reports whether a service's phase has reached its limit. Otherwise the stack is checked again then. A phase
+// that has begun in the future is that of a leader with another clock, and its age is unknown.
+func (st *stack) isOverdue(s *state.Service) bool {
+	limit := s.Sleep.Phase.Limit()
+	end := s.Sleep.Since.Add(limit)
+	if !end.After(st.now) || s.Sleep.Since.After(st.now.Add(limit)) {
+		return true
+	}
+
+	st.checkAt(end)
+	return false
+}
+
+// enter begins a phase. A service that never sleeps keeps no record of it.
+func (st *stack) enter(s *state.Service, phase state.SleepPhase) {
+	s.Sleep.Phase, s.Sleep.Since = phase, st.now
+	if phase == "" && s.SleepAfter() == 0 && s.Stopped.IsZero() {
+		s.Sleep = state.Sleep{}
+	}
+}
+
+func (st *stack) change(old *state.Service, edit func(*state.Service)) {
+	s := old.Clone()
+	edit(s)
+	st.ops = append(st.ops, state.Op{Action: state.Update, Object: s, Expected: old.Modified})
+}
+
+func (st *stack) changeAll(edit func(*state.Service)) {
+	for _, s := range st.services {
+		st.change(s, edit)
+	}
+}
+
+func (st *stack) checkAt(t time.Time) {
+	if st.next.IsZero() || t.Before(st.next) {
+		st.next = t
+	}
+}
