@@ -40,8 +40,8 @@ func (f *fabric) gateOf(k *flowKey) *gate.Gate {
 }
 
 // enterGate passes the gate of a new flow. If that is open, the caller has to leave it. Otherwise the packet waits.
-func (f *fabric) enterGate(l *Link, v *vip, k flowKey, p *pkt, h *packet.Info) (g *gate.Gate, isOpen bool) {
-	g = f.gateOf(&k)
+func (f *fabric) enterGate(l *Link, v *vip, k flowKey, p *pkt, h *packet.Info) (_ *gate.Gate, isOpen bool) {
+	g := f.gateOf(&k)
 	cause := func() string { return "a connection from " + cmp.Or(v.net.PTR[k.srcAddr()], k.srcAddr().String()) }
 	if g.Enter(cause) {
 		return g, true

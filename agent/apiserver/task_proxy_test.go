@@ -154,6 +154,28 @@ func TestTaskProxy(t *testing.T) {
 	}
 }
 
+func TestOnlyWorkInATaskKeepsItsStackAwake(t *testing.T) {
+	var uses atomic.Int32
+	s, err := New(Config{
+		Socket: "unused", Engine: startEngine(t, http.NewServeMux()), Node: &fakeNode{},
+		Member: memberWith(Member{Dialer: fakeDialer{uses: &uses}}),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for request, want := range map[string]int32{
+		"GET engine/containers/task/stats": 0, "GET engine/containers/task/top": 0,
+		"POST engine/exec/e/start": 1, "GET engine/containers/task/archive": 1, "POST port/80": 1,
+	} {
+		method, path, _ := strings.Cut(request, " ")
+		s.TaskProxy().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, "/tasks/t/"+path, nil))
+		if got := uses.Swap(0); got != want {
+			t.Errorf("%s counts %d times, want %d", request, got, want)
+		}
+	}
+}
+
 // TestTaskProxyStreams: a raw connection is passed through both nodes, with its half-close.
 func TestTaskProxyStreams(t *testing.T) {
 	socket, task := proxyLab(t)

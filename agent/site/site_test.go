@@ -22,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
@@ -72,7 +73,7 @@ func startNode(t testing.TB, p *pipes, b *budget.Account, change ...func(*limits
 	n.Server = New(Config{
 		NodeID: "self", Dial: n.dial, Keys: n, Budget: b, Logger: slog.New(slog.NewTextHandler(n, nil)),
 		Reachable: func(netip.Addr) bool { return true }, Answers: n.answers,
-		Distance: func(netip.Addr) time.Duration { return 0 },
+		Distance: func(netip.Addr) time.Duration { return 0 }, Gates: gate.NewSet(),
 	})
 	for _, f := range change {
 		f(&n.limits)

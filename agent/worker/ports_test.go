@@ -165,3 +165,21 @@ func TestLargeRangeIsNotWatched(t *testing.T) {
 	n.assign(at)
 	n.awaitListens(at.Task.ID, 21, 8080)
 }
+
+func TestStoppedTaskRecordsItsPorts(t *testing.T) {
+	t.Parallel()
+	for stopped, want := range map[bool][]uint16{true: {80, 5432}, false: nil} {
+		n, listen := listening(t)
+		listen("0.0.0.0:80", "0.0.0.0:5432", "[::]:5432", "127.0.0.1:9000", "0.0.0.0:40000")
+		at := withSite("a.test:80", nil)
+		n.assign(at)
+		n.awaitListens(at.Task.ID, 80)
+
+		at.Task.DesiredState, at.Task.Stopped = swarm.TaskStateShutdown, stopped
+		n.assign(at)
+		n.wait(at.Task.ID, "shutdown shutdown")
+		if got := state.ObservedOf(n.w.Statuses()[at.Task.ID]).Listens; !slices.Equal(got, want) {
+			t.Errorf("stopped with its stack: %v: the ports are %v, want %v", stopped, got, want)
+		}
+	}
+}

@@ -267,6 +267,7 @@ func (f *swarmFixture) rpcClient(id *secrets.Identity) *rpc.Client {
 // node is a node with a session client.
 type node struct {
 	client *Client
+	usage  silentUsage
 	stop   func()
 	renews atomic.Int32 // requests to renew the certificate; -1 after the client has given up
 
@@ -331,7 +332,7 @@ func (f *swarmFixture) runNode(id string, managers ...*manager) *node {
 	for _, m := range managers {
 		addrs = append(addrs, m.addr)
 	}
-	n := &node{}
+	n := &node{usage: silentUsage{changed: make(chan struct{}, 1)}}
 	var err error
 	n.client, err = NewClient(ClientConfig{
 		RPC:      f.rpcClient(secretstest.Identity(f.t, f.authority, id, secrets.RoleWorker)),
@@ -340,6 +341,7 @@ func (f *swarmFixture) runNode(id string, managers ...*manager) *node {
 			return Facts{Description: swarm.NodeDescription{Hostname: "host-" + id}, MinPort: 1024}
 		},
 		Handler: n,
+		Usage:   &n.usage,
 		NewSet:  func() AssignmentSet { return recordingSet{assign.NewSet(), n} },
 		Renew:   func() { n.renews.Add(1) },
 	})
