@@ -55,7 +55,7 @@ func sleepingPort(t *testing.T, protocol string) (gates *gate.Set, port uint16, 
 func TestClientOfAPortWaitsAtTheGate(t *testing.T) {
 	gates, port, wake, _ := sleepingPort(t, "tcp")
 	c := dialPublished(t, port)
-	awaitCause(t, gates, "/tcp at "+loopback[:4])
+	awaitCause(t, gates, "/tcp from "+loopback[:4])
 
 	wake()
 	if task, _ := who(t, c); task != "10.1.0.10" {
@@ -75,7 +75,7 @@ func TestDatagramWaitsAtTheGate(t *testing.T) {
 	if _, err := c.Write([]byte("once")); err != nil {
 		t.Fatal(err)
 	}
-	awaitCause(t, gates, "/udp at ")
+	awaitCause(t, gates, "/udp from ")
 
 	wake()
 	answer := make([]byte, 100)

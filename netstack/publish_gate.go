@@ -16,7 +16,7 @@ func (p *publisher) gateOf(service string) *gate.Gate {
 // cause describes a client of the port.
 func (p *publishedPort) cause(client netip.AddrPort) gate.Cause {
 	return func() string {
-		return fmt.Sprintf("a client of port %d/%s at %s", p.key.port, p.key.protocol, client.Addr().Unmap())
+		return fmt.Sprintf("a client of port %d/%s from %s", p.key.port, p.key.protocol, client.Addr().Unmap())
 	}
 }
 

@@ -310,7 +310,7 @@ func pointer(t time.Time) *time.Time {
 
 // explainStopped replaces the reasons for the tasks of a stopped service.
 func (ex *explainer) explainStopped(e *explanation, s *serviceInfo) {
-	why := "its stack is stopped"
+	why := "its stack is " + s.service.StackState()
 	if s.service.Starting {
 		why = "starts after " + ex.stacks.startAwaits(s)
 		if ex.stacks.startAwaits(s) == "" {

@@ -21,8 +21,8 @@ type Sleep struct {
 	// Phase is empty while the service is awake. Since is when the phase began.
 	Phase SleepPhase `json:"Phase,omitempty"`
 	Since time.Time  `json:"Since,omitzero"`
-	// Woken is when the stack last woke up. Cause continues the words "woken by", and may have a client's address.
-	// Both are empty if the stack has not slept since it was last stopped.
+	// Woken is when the stack last woke up. Cause continues the words "woken by", and may end with " from " and
+	// a client. Both are empty if the stack has not slept since it was last stopped.
 	Woken time.Time `json:"Woken,omitzero"`
 	Cause string    `json:"Cause,omitempty"`
 }

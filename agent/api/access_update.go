@@ -29,13 +29,14 @@ type AccessUpdate struct {
 	// Logs and Exec are for a viewer.
 	Logs *bool `json:"Logs,omitempty"`
 	Exec *bool `json:"Exec,omitempty"`
-	// The next six change a deployer's state.Scope.
-	Stacks        ListUpdate `json:"Stacks,omitzero"`
-	Domains       ListUpdate `json:"Domains,omitzero"`
-	Constraints   ListUpdate `json:"Constraints,omitzero"`
-	Memory        *int64     `json:"Memory,omitempty"`
-	PublicOnly    *bool      `json:"PublicOnly,omitempty"`
-	RemoveVolumes *bool      `json:"RemoveVolumes,omitempty"`
+	// The next seven change a deployer's state.Scope.
+	Stacks        ListUpdate     `json:"Stacks,omitzero"`
+	Domains       ListUpdate     `json:"Domains,omitzero"`
+	Constraints   ListUpdate     `json:"Constraints,omitzero"`
+	Memory        *int64         `json:"Memory,omitempty"`
+	PublicOnly    *bool          `json:"PublicOnly,omitempty"`
+	Sleep         *time.Duration `json:"Sleep,omitempty"`
+	RemoveVolumes *bool          `json:"RemoveVolumes,omitempty"`
 	// Force is as in AccessRequest.
 	Force bool `json:"Force,omitempty"`
 }
@@ -81,7 +82,7 @@ func (u AccessUpdate) changesScope() bool {
 	for _, l := range []ListUpdate{u.Stacks, u.Domains, u.Constraints} {
 		entries += len(l.Add) + len(l.Remove)
 	}
-	return entries > 0 || u.Memory != nil || u.PublicOnly != nil || u.RemoveVolumes != nil
+	return entries > 0 || u.Memory != nil || u.PublicOnly != nil || u.Sleep != nil || u.RemoveVolumes != nil
 }
 
 // Apply returns the changed user, or what is wrong with the update.
@@ -108,6 +109,7 @@ func (u AccessUpdate) Apply(p state.User, now time.Time) (state.User, error) {
 	p.Scope = &s
 	setIfGiven(&s.Confinement.Memory, u.Memory)
 	setIfGiven(&s.Confinement.PublicOnly, u.PublicOnly)
+	setIfGiven(&s.Confinement.Sleep, u.Sleep)
 	setIfGiven(&s.RemoveVolumes, u.RemoveVolumes)
 	err := errors.Join(u.Stacks.apply("stack", &s.Stacks), u.Domains.apply("domain", &s.Domains),
 		u.Constraints.apply("constraint", &s.Confinement.Constraints))

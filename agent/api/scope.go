@@ -60,6 +60,8 @@ func checkConfinement(c state.Confinement) error {
 	switch {
 	case c.Memory != 0 && c.Memory < minMemory:
 		return errors.New("a memory limit is at least 6MiB: write it with a unit, such as 512M")
+	case c.Sleep != 0 && c.Sleep < state.MinSleep:
+		return errors.New("the idle time before a stack sleeps is at least 1s")
 	case len(c.Constraints) > maxScope || slices.ContainsFunc(c.Constraints, isLong):
 		return fmt.Errorf("a deployer can have %d constraints of %d bytes: use a node label", maxScope, maxConstraint)
 	}

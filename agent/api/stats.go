@@ -41,6 +41,8 @@ type Stats struct {
 	FailedDeploys []FailedDeploy `json:"FailedDeploys,omitempty"`
 	// OlderDefaults has, by stack, the names of today's defaults that the stack lacks.
 	OlderDefaults map[string][]string `json:"OlderDefaults,omitempty"`
+	// Sleepers has the stacks with an idle time, by name.
+	Sleepers map[string]Sleeper `json:"Sleepers,omitempty"`
 	// FailingDisks has the errors of the nodes that cannot write beside their volumes, by the nodes' IDs.
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an off-site store.

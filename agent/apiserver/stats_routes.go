@@ -84,6 +84,7 @@ func (s *Server) addServiceFacts(out *api.Stats, v state.View) {
 	out.Reasons = reason.TableOf(causes...)
 	out.FailedDeploys = control.FailedDeploys(v)
 	out.OlderDefaults = control.OlderDefaults(v)
+	out.Sleepers = control.Sleepers(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
 		out.Verification = c.Backups.Verification

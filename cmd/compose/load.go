@@ -123,6 +123,8 @@ type load struct {
 	model   map[string]any // the merged files
 	project *types.Project
 	stack   *Stack
+	// sleep is the result of readSleep.
+	sleep string
 }
 
 // readFiles finds and parses the files, and determines the stack's name.

@@ -77,6 +77,10 @@ var extensions = []extension{
 	},
 	{name: clusterSpec, places: []string{"volumes.*"}, typos: 2, advice: "write it in a top-level volume"},
 	{name: safeDeploysKey, places: []string{""}, typos: 2, advice: "write it at the top level, for the whole stack"},
+	{
+		name: sleepKey, places: []string{""}, typos: 1, advice: "write it at the top level, for the whole stack",
+		near: regexp.MustCompile(`^x-(slepe|selep|sleep-?after|sleeping)$`),
+	},
 }
 
 func isYesOrNo(word string) bool {

@@ -23,6 +23,7 @@ func (l *load) translate() (*Stack, error) {
 		return nil, errors.New("the files have no service to deploy: are all in profiles that are not enabled?")
 	}
 	l.stack.SafeDeploys = l.safeDeploys()
+	l.sleep = l.readSleep()
 	l.networks()
 	l.secretsAndConfigs()
 	l.clusterVolumes()
@@ -126,6 +127,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 			out.Spec.EndpointSpec.Ports[i].PublishMode = swarm.PortConfigPublishModeHost
 		}
 	}
+	l.addSleep(name, &out.Spec)
 	return out
 }
 

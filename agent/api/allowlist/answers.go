@@ -146,6 +146,7 @@ const (
 		Rollbacks{*:t} =Reasons StopFirst Restored StoresWritable OnHold
 		Verification{Every Due Last Passed Took Age Err:t Remedy:t Unstarted:t =Reasons}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
+		Sleepers{*{Phase Woken Cause KeptAwakeBy LosesFiles}}
 		Webhooks{` + webhookFields + `} FailingDisks{*:f} MetricsError:f
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient FailsProbe NeedsTask
 			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient} Limited LimitsProxy}

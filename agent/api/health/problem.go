@@ -126,6 +126,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, shutdownProblems(nodes, stats)...)
 	found = append(found, damageProblems(nodes)...)
 	found = append(found, lossProblems(stats.LostChanges)...)
+	found = append(found, sleepProblems(services, stats.Sleepers)...)
 	found = withoutStopped(found, services)
 	for i := range found {
 		p := &found[i]

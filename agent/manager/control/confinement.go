@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -53,10 +54,13 @@ func confinementWarnings(s *state.Service) (warnings []string) {
 	return warnings
 }
 
-// checkScopeConstraints refuses a scope, which may be nil, with constraints that the scheduler cannot use.
-func checkScopeConstraints(s *state.Scope) error {
+// checkScopeLimits refuses a scope, which may be nil, with limits that the swarm cannot apply.
+func checkScopeLimits(v state.View, s *state.Scope) error {
 	if s == nil {
 		return nil
+	}
+	if s.Confinement.Sleep > 0 && !feature.Sleep.At(v.Level()) {
+		return apierr.Conflict("%w", feature.Sleep.RefusalOf("--sleep"))
 	}
 	if err := constraint.Check(s.Confinement.Constraints); err != nil {
 		return apierr.Invalid("%w", err)
@@ -74,6 +78,10 @@ func reviewConfinement(v state.View, users []state.User, force bool, scopes ...*
 		if why := whyNotConfinable(&s.Spec); why != "" && s.Confinement.PublicOnly {
 			return nil, apierr.Conflict("service %s has %s, so it cannot be confined to public addresses: change or "+
 				"remove the service first", s.Spec.Name, why)
+		}
+		if why := state.WhyNoSleep(&s.Spec); why != "" && s.Confinement.Sleep > 0 {
+			return nil, apierr.Conflict("service %s has %s, so it cannot sleep: change or remove the service first",
+				s.Spec.Name, why)
 		}
 		if replacesTasks(v, &s, old) {
 			replaced = append(replaced, s.Spec.Name)

@@ -42,6 +42,7 @@ const (
 		"or if its limits replace their tasks"
 	memoryUsage        = "Memory limit of each task of a deployer's stacks"
 	egressUsage        = `What a deployer's tasks and builds may reach outside the swarm ("public", "any")`
+	sleepUsage         = "Longest time for which a deployer's idle stacks stay awake, such as 15m"
 	removeVolumesUsage = "Allow a deployer to remove its stacks with their volumes (stack rm --volumes)"
 )
 
@@ -67,6 +68,7 @@ type accessOptions struct {
 	constraints   opts.ListOpts
 	memory        opts.MemBytes
 	egress        publicOnly
+	sleep         time.Duration
 	removeVolumes bool
 }
 
@@ -119,6 +121,7 @@ func addCommand(p *command.Program) *cli.Command {
 				flags.Uint(&o.port, "port", "TCP port on which the managers serve users; the first user sets it")),
 			flags.Bool(&o.removeVolumes, "remove-volumes", removeVolumesUsage),
 			flags.String(&o.request.Role, "role", `What the user may do ("viewer", "deployer", "admin")`),
+			flags.Duration(&o.sleep, "sleep", sleepUsage),
 			flags.List(&o.stacks, "stack", "Make the user a deployer of this stack, or of those that match a pattern "+
 				"such as 'preview-*'"),
 		},
@@ -155,6 +158,7 @@ func (o *accessOptions) complete(name string, hasPort bool) error {
 			Stacks: o.stacks.GetSlice(), Domains: lowerCase(o.domains.GetSlice()), RemoveVolumes: o.removeVolumes,
 			Confinement: state.Confinement{
 				Constraints: o.constraints.GetSlice(), Memory: o.memory.Value(), PublicOnly: bool(o.egress),
+				Sleep: o.sleep,
 			},
 		}
 	}
@@ -180,7 +184,7 @@ func (o *accessOptions) complete(name string, hasPort bool) error {
 
 // isConfined reports whether the flags set more for a deployer than stacks and domains.
 func (o *accessOptions) isConfined() bool {
-	return o.constraints.Len() > 0 || o.memory != 0 || bool(o.egress) || o.removeVolumes
+	return o.constraints.Len() > 0 || o.memory != 0 || bool(o.egress) || o.sleep != 0 || o.removeVolumes
 }
 
 // splitAddr splits host:port, where the port may be missing.
@@ -292,11 +296,14 @@ func listCommand(p *command.Program) *cli.Command {
 				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Role": "ROLE", "Logs": "LOGS",
 				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES", "CreatedBy": "CREATED BY",
 				"Stacks": "STACKS", "Domains": "DOMAINS", "Constraints": "CONSTRAINTS", "Memory": "MEMORY",
-				"RemoveVolumes": "REMOVE VOLUMES", "Egress": "EGRESS",
+				"RemoveVolumes": "REMOVE VOLUMES", "Egress": "EGRESS", "Sleep": "SLEEP",
 			}}}
 			table := userTable
 			if slices.ContainsFunc(all.Users, hasLimitColumns) {
 				table += "\t{{.Constraints}}\t{{.Memory}}\t{{.RemoveVolumes}}\t{{.Egress}}"
+			}
+			if slices.ContainsFunc(all.Users, func(u state.User) bool { return (&userRow{user: u}).Sleep() != "" }) {
+				table += "\t{{.Sleep}}"
 			}
 			return output.Table(list.Formatter(p, table, ""), header, all.Users,
 				func(user state.User) formatter.SubContext { return &userRow{user: user} })
@@ -330,6 +337,13 @@ func (r *userRow) RemoveVolumes() bool {
 
 func (r *userRow) Constraints() string {
 	return strings.Join(pointer.Value(r.user.Scope).Confinement.Constraints, ",")
+}
+
+func (r *userRow) Sleep() string {
+	if after := pointer.Value(r.user.Scope).Confinement.Sleep; after > 0 {
+		return after.String()
+	}
+	return ""
 }
 
 func (r *userRow) Memory() string {

@@ -39,7 +39,7 @@ func given[T any](c *cli.Context, flag string, value T) *T {
 }
 
 func updateCommand(p *command.Program) *cli.Command {
-	var validity time.Duration
+	var validity, sleep time.Duration
 	var memory opts.MemBytes
 	var egress publicOnly
 	var logs, exec, removeVolumes, force bool
@@ -60,6 +60,7 @@ func updateCommand(p *command.Program) *cli.Command {
 			flags.Var(&memory, "limit-memory", memoryUsage+"; 0 for none"),
 			flags.Bool(&logs, "logs", "Allow a viewer to read the logs of tasks"),
 			flags.Bool(&removeVolumes, "remove-volumes", removeVolumesUsage),
+			flags.Duration(&sleep, "sleep", sleepUsage+"; 0 for no limit"),
 			flags.List(&stacks.add, "stack-add", "Add a stack or a pattern to a deployer"),
 			flags.List(&stacks.remove, "stack-rm", "Remove a stack or a pattern"),
 		},
@@ -72,6 +73,7 @@ func updateCommand(p *command.Program) *cli.Command {
 				Stacks: stacks.update(), Constraints: constraints.update(), Force: force,
 				Memory:        given(c, "limit-memory", memory.Value()),
 				PublicOnly:    given(c, "egress", bool(egress)),
+				Sleep:         given(c, "sleep", sleep),
 				RemoveVolumes: given(c, "remove-volumes", removeVolumes),
 			}
 			update.Domains.Add = lowerCase(domains.add.GetSlice())

@@ -159,6 +159,9 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	case state.StackStopped:
 		w.show.Set("stack", "is stopped; the change applies when it starts")
 		return true, nil
+	case state.StackAsleep: // the change has woken the stack, which falls asleep only when all is well
+		w.show.Set("stack", "is asleep")
+		return true, nil
 	case state.StackStarting:
 		w.show.Set("stack", "is starting; the service waits for its dependencies")
 		w.show.Flush()

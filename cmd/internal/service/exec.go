@@ -66,7 +66,7 @@ func ExecCommand(p *command.Program) *cli.Command {
 			if o.Tty && o.Interactive && !output.IsTerminal(p.In) {
 				return errors.New("the input device is not a TTY")
 			}
-			tasks, _, err := findTasks(c.Context, p, node, c.Args().First())
+			tasks, _, err := findAwakeTasks(c.Context, p, node, c.Args().First())
 			if err != nil {
 				return err
 			}

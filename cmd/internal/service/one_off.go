@@ -88,8 +88,14 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 				fmt.Fprintf(p.Err, "note: service %s is stopped with its stack, and this command starts no other\n",
 					s.Spec.Name)
 			}
+			if isTemporary := s.Remove != nil; !noDeps && (isTemporary || MaySleep(s.Service)) {
+				err = wakeStack(c.Context, p, node, s.Spec.Labels[state.LabelStack])
+			}
+
 			began := time.Now()
-			err = runOneOff(c.Context, p, node, s.Service, spec, &o)
+			if err == nil {
+				err = runOneOff(c.Context, p, node, s.Service, spec, &o)
+			}
 			noteRefusals(c.Context, p, node, s.Service, began, err)
 			if s.Remove != nil && !errors.Is(err, errOutputKept) { // otherwise the leader removes it later
 				s.Remove(c.Context)

@@ -29,7 +29,7 @@ func portForwardCommand(p *command.Program) *cli.Command {
 			"On Linux, a loopback address\nserves only your own account.",
 		Flags: []cli.Flag{flags.String(&address, "address", "Local address to listen on")},
 		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
-			_, name, err := findTasks(c.Context, p, node, c.Args().First())
+			_, name, err := findAwakeTasks(c.Context, p, node, c.Args().First())
 			if err != nil {
 				return err
 			}
@@ -94,7 +94,7 @@ func forwardAll(ctx context.Context, p *command.Program, node *client.Client, ln
 func forward(
 	ctx context.Context, p *command.Program, node *client.Client, conn net.Conn, name string, port uint16,
 ) error {
-	tasks, err := runningTasks(ctx, node, name)
+	tasks, _, err := findAwakeTasks(ctx, p, node, name)
 	if err != nil {
 		return err
 	}

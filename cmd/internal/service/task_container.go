@@ -125,11 +125,19 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 			"run a command in a new task with `meshswarm run %s COMMAND`", service.Spec.Labels[state.LabelStack],
 			service.Spec.Name)}
 	}
-	if len(found) == 0 {
-		return nil, notRunningError{fmt.Errorf("no task of %s is running: see `meshswarm service ps %s`", name,
-			service.Spec.Name)}
+	if len(found) > 0 {
+		return found, nil
 	}
-	return found, nil
+
+	err = fmt.Errorf("no task of %s is running: see `meshswarm service ps %s`", name, service.Spec.Name)
+	stack := service.Spec.Labels[state.LabelStack]
+	if service.Spec.Labels[state.LabelStackState] == state.StackAsleep {
+		err = fmt.Errorf("stack %s is asleep: wake it with `meshswarm stack start %[1]s`", stack)
+	}
+	if MaySleep(service) {
+		err = asleepError{err, stack}
+	}
+	return nil, notRunningError{err}
 }
 
 // TaskEngine returns a client of the engine that runs a task, for that task's container only.

@@ -1,9 +1,11 @@
 package stack
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -12,9 +14,11 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -68,15 +72,24 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
+			rows := stacksOf(services)
+			maySleep := slices.ContainsFunc(services, service.MaySleep)
+			if maySleep {
+				addWakes(c.Context, node, rows)
+			}
+
 			table := stackTable
-			if stateOf(services) != stackStarted {
+			if maySleep || stateOf(services) != stackStarted {
 				table += "\t{{.State}}"
+			}
+			if maySleep {
+				table += "\t{{.Woken}}"
 			}
 			return output.Table(list.Formatter(p, table, ""), &stackRow{HeaderContext: formatter.HeaderContext{
 				Header: formatter.SubHeaderContext{
-					"Name": formatter.NameHeader, "Services": "SERVICES", "State": "STATE",
+					"Name": formatter.NameHeader, "Services": "SERVICES", "State": "STATE", "Woken": "LAST WOKEN",
 				},
-			}}, stacksOf(services), func(r stackRow) formatter.SubContext { return &r })
+			}}, rows, func(r stackRow) formatter.SubContext { return &r })
 		}),
 	}
 }
@@ -96,10 +109,21 @@ func stacksOf(services []swarm.Service) []stackRow {
 	return rows
 }
 
+// addWakes notes what has last woken each stack. Without the statistics, the column stays empty.
+func addWakes(ctx context.Context, node *client.Client, rows []stackRow) {
+	stats, _ := api.New(node).Stats(ctx)
+	for i, r := range rows {
+		if s := stats.Sleepers[r.name]; !s.Woken.IsZero() {
+			rows[i].woken = output.OneLine(units.HumanDuration(time.Since(s.Woken)) + " ago, by " + s.WokenBy())
+		}
+	}
+}
+
 // stackRow has the columns of stack ls; its methods are the fields of --format.
 type stackRow struct {
 	formatter.HeaderContext
 	name, state string
+	woken       string
 	services    int
 }
 
@@ -108,6 +132,7 @@ func (r *stackRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(
 
 func (r *stackRow) Name() string     { return r.name }
 func (r *stackRow) State() string    { return r.state }
+func (r *stackRow) Woken() string    { return r.woken }
 func (r *stackRow) Services() string { return fmt.Sprint(r.services) }
 
 func servicesCommand(p *command.Program) *cli.Command {

@@ -24,7 +24,7 @@ import (
 func startCommand(p *command.Program) *cli.Command {
 	w := &switching{p: p}
 	return &cli.Command{
-		Name: "start", Usage: "Start a stopped stack again", ArgsUsage: "STACK",
+		Name: "start", Usage: "Start a stopped stack again, or wake a sleeping one", ArgsUsage: "STACK",
 		Description: "Services start in the order of depends_on. Jobs, one-shot services and hooks that have " +
 			"finished do not run again,\nand scheduled jobs skip the runs that they have missed.",
 		Flags:  w.flags(),
@@ -148,6 +148,8 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 	switch {
 	case s.Spec.Labels[state.LabelStackState] == state.StackStarting:
 		return progress{text: "waits for its dependencies"}
+	case s.Spec.Labels[state.LabelStackState] == state.StackAsleep: // only a stack that works falls asleep
+		return progress{text: "asleep again", done: true}
 	case state.Scheduled(&s.Spec):
 		return progress{text: "waits for its next run", done: true}
 	case state.ModeOf(s.Spec.Mode).Job():

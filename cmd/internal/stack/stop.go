@@ -241,6 +241,8 @@ func stateOf(services []swarm.Service) string {
 		return state.StackStopped
 	case count[state.StackStarting] > 0:
 		return state.StackStarting
+	case count[state.StackAsleep] > 0:
+		return state.StackAsleep
 	}
 	return stackStarted
 }

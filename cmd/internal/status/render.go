@@ -160,6 +160,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		printCells(table, formatter.TruncateID(v.ID), v.Name, v.Mode, v.Replicas, cpu, memory,
 			cmp.Or(v.images, v.Image), v.Ports)
 	}
+	printSleepers(table, s.Sleepers)
 	printBackups(table, s.Backups)
 	if v := s.Verification; !v.Last.IsZero() && v.Err == "" { // a failure is among the problems
 		fmt.Fprintf(table, "\nThe last rehearsal of a recovery passed on %s. It took %s, and no volume was older "+

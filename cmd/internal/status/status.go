@@ -42,6 +42,8 @@ type swarmStatus struct {
 	Services []statusService
 	// OlderDefaults has, by stack, the names of today's defaults that it lacks.
 	OlderDefaults map[string][]string
+	// Sleepers has the stacks with an idle time.
+	Sleepers map[string]api.Sleeper `json:",omitempty"`
 	// Backups has the volume sets, if the swarm has any off-site backups.
 	Backups []statusBackup
 	// Verification has the schedule of `backup --verify`, and its last outcome.
@@ -254,6 +256,7 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	s.Services = statusServices(all.Services, all.Tasks, all.Stats)
 	s.Backups = statusBackups(all.Nodes, all.Stats, time.Now())
 	maps.Copy(s.OlderDefaults, all.Stats.OlderDefaults)
+	s.Sleepers = all.Stats.Sleepers
 	s.Verification = all.Stats.Verification
 	return nil
 }

@@ -24,6 +24,9 @@ func ConfinementBy(users []state.User, stack string) (all state.Confinement) {
 		if own.Memory > 0 && (all.Memory == 0 || own.Memory < all.Memory) {
 			all.Memory = own.Memory
 		}
+		if own.Sleep > 0 && (all.Sleep == 0 || own.Sleep < all.Sleep) {
+			all.Sleep = own.Sleep
+		}
 	}
 	slices.Sort(all.Constraints)
 	all.Constraints = slices.Compact(all.Constraints)

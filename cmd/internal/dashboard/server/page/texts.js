@@ -106,7 +106,7 @@ export const t = {
       updating: 'Updating', paused: 'Update paused', rollback_started: 'Rolling back',
       rollback_paused: 'Rollback paused',
     },
-    stack: { stopped: 'Stopped', starting: 'Starting' },
+    stack: { stopped: 'Stopped', asleep: 'Asleep', starting: 'Starting' },
     stuck: (replicas, update) => `${replicas} running, ${update.toLowerCase()}`,
     progress: (done, all) => `${done} of ${n(all, 'task')} replaced`, old: 'old', new: 'new',
     morePlaces: (count) => `and ${count.toLocaleString('en')} more`, ended: 'Show ended tasks',
@@ -140,7 +140,10 @@ export const t = {
     leader: 'leader', platform: 'Platform', engine: 'Engine', availability: 'Availability', disk: 'Free disk',
     reachability: 'As a manager', state: { drain: 'drained', pause: 'paused' },
   },
-  stacks: { none: 'No stacks yet.', deploy: 'Deploy a stack', again: 'Deploy again', tabs: 'Views of the stack' },
+  stacks: {
+    none: 'No stacks yet.', deploy: 'Deploy a stack', again: 'Deploy again', tabs: 'Views of the stack',
+    woken: (cause) => `Last woken by ${cause},`,
+  },
   deploys: {
     title: 'Deploys', number: 'Deploy', user: 'User', outcome: 'Outcome', changes: 'Changes', images: 'Images',
     notes: 'Notes',

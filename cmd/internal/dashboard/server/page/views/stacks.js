@@ -4,7 +4,7 @@ import { t } from '../texts.js';
 import { go, to } from '../route.js';
 import { count } from '../format.js';
 import * as swarm from '../model.js';
-import { Badge, Card, Dot, Page, StackLink, Tabs } from '../parts/basics.js';
+import { Ago, Badge, Card, Dot, Page, StackLink, Tabs } from '../parts/basics.js';
 import { Action } from '../parts/confirm.js';
 import { Deploys } from '../parts/deploys.js';
 import { ServiceTable, usageColumns } from '../parts/lists.js';
@@ -19,7 +19,9 @@ const tone = (stack) => swarm.worst(stack.Services.map(swarm.serviceTone));
 const total = (stack, value) => swarm.sum(stack.Services, value);
 const isStopped = (s) => s.StackState === 'stopped';
 const stopped = (stack) => stack.Services.every(isStopped);
-const running = (stack) => (stopped(stack) ? t.service.stack.stopped
+const asleep = (stack) => stack.Services.some((s) => s.StackState === 'asleep');
+const rests = (stack) => stopped(stack) || asleep(stack);
+const running = (stack) => (rests(stack) ? t.service.stack[asleep(stack) ? 'asleep' : 'stopped']
   : t.service.running(total(stack, (s) => s.Running), total(stack, (s) => s.Desired)));
 const usage = (stack) => swarm.statsAnswer().Value && {
   CPU: total(stack, (s) => swarm.serviceStats(s.ID)?.CPU),
@@ -61,16 +63,20 @@ export function Stack({ id, tab }) {
   const [active, view] = tabs.find(([name]) => name === tab) ?? tabs[0];
   return html`
     <${Page} title=${id} above=${html`<a href=${to('stacks')}>${t.section.stacks}</a>`}
-      badge=${html`<${Badge} tone=${tone(stack)}>${running(stack)} ${!stopped(stack) && t.tone[tone(stack)]}<//>`}
+      badge=${html`<${Badge} tone=${tone(stack)}>${running(stack)} ${!rests(stack) && t.tone[tone(stack)]}<//>`}
       actions=${html`<${DeployLink} stack=${id} />
         ${!stopped(stack) && html`<${Action} name="stack.stop" of=${stack} />`}
-        ${stack.Services.some(isStopped) && html`<${Action} name="stack.start" of=${stack} />`}
+        ${(stack.Services.some(isStopped) || asleep(stack)) && html`<${Action} name="stack.start" of=${stack} />`}
         <${Action} name="stack.remove" of=${stack} then=${() => go('stacks')} />`}>
       <${Problems} problems=${swarm.problems().filter((p) => own.has(p.ID))} linked />
+      <${Woken} sleeper=${swarm.statsAnswer().Value?.Sleepers?.[id]} />
       <${Tabs} label=${t.stacks.tabs} path=${['stacks', id]} names=${tabs.map(([name]) => name)} active=${active} />
       <${view} stack=${stack} own=${own} />
     <//>`;
 }
+
+const Woken = ({ sleeper }) => sleeper?.Woken && html`
+  <p>${t.stacks.woken(sleeper.Cause)} <${Ago} time=${sleeper.Woken} /></p>`;
 
 const Summary = ({ stack, own }) => html`
   <${Card} title=${t.section.services}><${ServiceTable} services=${stack.Services} /><//>
