@@ -111,6 +111,20 @@ bench_sites() {
   PATH=$proxies/bin:$PATH measure traffic Sites 5 45m "${@:-${record[@]}}"
 }
 
+## sleep       the first byte from a sleeping stack, and what the key costs. ONLY=Crowd runs 200 stacks on 3 GiB instead
+bench_sleep() {
+  scripts/setup.sh
+  scripts/tools.sh wrk:wrk ip:iproute2 docker-compose
+  load_images shell nginx postgres
+
+  if [ "${ONLY:-}" = Crowd ]; then
+    measure sleep SleepCrowd 1 60m "$@"
+    return
+  fi
+  measure sleep 'SleepWake|SleepRate' 9 15m "$@"
+  measure sleep SleepIdle 1 20m "$@"
+}
+
 ## memory      what slow downloads and idle clients cost, and a manager in 512 MiB under ten times its budget
 bench_memory() {
   load_images site
