@@ -15,22 +15,23 @@ import (
 // level: "service Spec.Shield": "agent/manager/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
 var unreleased = map[string]string{
-	"cluster KeptHostnames":                         "sched records names only with feature.InheritedHostnames",
-	"cluster Rotated":                               "control and sched record contents only with feature.RotatedContents",
-	"cluster OpenRoutes":                            "it is stored together with the level of feature.InheritedGuards",
-	"service AllowsByPool":                          "control sets it only with feature.InheritedGuards",
-	"service Machine":                               "control records it only with feature.ClosedMachines",
-	"service Sleep":                                 "Service.Start and the label meshswarm.sleep need feature.Sleep",
+	"cluster KeptHostnames": "sched records names only with feature.InheritedHostnames",
+	"cluster Rotated":       "control and sched record contents only with feature.RotatedContents",
+	"cluster OpenRoutes":    "it is stored together with the level of feature.InheritedGuards",
+	"service AllowsByPool":  "control sets it only with feature.InheritedGuards",
+	"service Machine":       "control records it only with feature.ClosedMachines",
+	"task Served":           "agent/manager/dispatch sets it only with feature.OneShots",
+	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
+	"node MachinePaths":     "agent/manager/dispatch stores the report only with feature.InPlaceBackups",
+	"volumeset Caches":      "sched/volumeset sets it only with feature.UnnamedCopies",
+	"volumeset InPlace":     "sched/volumeset creates such sets only with feature.InPlaceBackups",
+	"volumeset Paths":       "only a set that is InPlace has any",
+	"volumeset HolderName":  "only a set that is InPlace has it",
+
+	"service Sleep":                                 "Service.Start and the label need feature.Sleep",
 	"service Confinement.Sleep":                     "it is copied from a user's scope",
-	"cluster Access.People.Scope.Confinement.Sleep": "control refuses it without feature.Sleep",
 	"deploy Run.Scope.Confinement.Sleep":            "it is copied from a user's scope",
-	"task Served":                                   "agent/manager/dispatch sets it only with feature.OneShots",
-	"task Hostname":                                 "sched sets it only with feature.InheritedHostnames",
-	"node MachinePaths":                             "agent/manager/dispatch stores the report only with feature.InPlaceBackups",
-	"volumeset Caches":                              "sched/volumeset sets it only with feature.UnnamedCopies",
-	"volumeset InPlace":                             "sched/volumeset creates such sets only with feature.InPlaceBackups",
-	"volumeset Paths":                               "only a set that is InPlace has any",
-	"volumeset HolderName":                          "only a set that is InPlace has it",
+	"cluster Access.People.Scope.Confinement.Sleep": "control refuses it without feature.Sleep",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

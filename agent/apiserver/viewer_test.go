@@ -384,6 +384,10 @@ func TestViewerStats(t *testing.T) {
 		r.Problem, r.Command, r.Reasons = "", "", ""
 		all.TroubledRecords[host] = r
 	}
+	for stack, s := range all.Sleepers {
+		s.Client = "" // an address
+		all.Sleepers[stack] = s
+	}
 	// A viewer gets other tables.
 	all.Reasons, all.TroubledSites[0].Reasons, all.LoneImages[0].Reasons, all.Backups.Reasons = "", "", "", ""
 	all.TroubledSites[0].OpenProblem = ""

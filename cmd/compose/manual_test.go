@@ -28,7 +28,7 @@ type tableKey struct{ in, name string }
 var ownKeys = []tableKey{
 	{"service", webKey}, {"service", copiesKey}, {"service volume", mountKey}, {"service secret", secretEnvKey},
 	{"job", jobDeploy}, {"job", jobTimeout}, {"volume", clusterSpec}, {"top level", safeDeploysKey},
-	{"service", backupKey}, {"service volume", backupKey}, {"service", egressKey},
+	{"service", backupKey}, {"service volume", backupKey}, {"service", egressKey}, {"top level", sleepKey},
 }
 
 // TestKeysAreDocumented: the table in docs/reference/compose.md lists all keys and no others, with their handling.

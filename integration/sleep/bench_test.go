@@ -64,7 +64,9 @@ func BenchmarkSleepWake(b *testing.B) {
 			b.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
-	compose("up", "--detach")
+	builder := images.Builder{Dir: "bin/images", Out: b.Output()}
+	check(b, builder.Ensure(b.Context(), lab.Connect(b, lab.DockerHost(b)), images.Shell))
+	compose("up", "--detach", "--pull", "never")
 	b.Cleanup(func() { compose("down") })
 
 	var ours, peers []float64

@@ -92,7 +92,8 @@ func (w *world) decide() {
 		st.add(s)
 	}
 	st.decide()
-	if w.next = st.next; len(st.ops) > 0 {
+	w.next = st.next
+	if len(st.ops) > 0 {
 		w.apply(st.ops...)
 	}
 }

@@ -26,6 +26,7 @@ func TestLimitsFollowTheService(t *testing.T) {
 		command = hooks + "Spec.Args Spec.Healthcheck RestartPolicy Resources.Reservations Placement.MaxReplicas "
 		serving = `Labels.meshswarm.web Labels.meshswarm.publish.PORT/PROTOCOL Labels.meshswarm.rebalance
 			Labels.meshswarm.update.order Labels.meshswarm.update.probe Labels.meshswarm.update.snapshot
+			Labels.meshswarm.sleep
 			Labels.meshswarm.schedule Labels.meshswarm.pre_start Labels.meshswarm.post_start Labels.meshswarm.pre_stop `
 	)
 	replication := "Labels." + strings.Join(state.CopyLabels(), " Labels.")

@@ -285,6 +285,10 @@ func TestRefusedBefore(t *testing.T) {
 			`    deploy: {labels: {meshswarm.update.timeout: soon}}`, "must be a duration of at least",
 		},
 		{"invalid label %w", `    deploy: {labels: {meshswarm.volumes.shared-binds: "1"}}`, `must be "true"`},
+		{
+			"service %s cannot sleep", `    deploy: {endpoint_mode: dnsrr, labels: {meshswarm.sleep: 1m}}`,
+			"the endpoint mode dnsrr",
+		},
 		{"invalid label %w", `    deploy: {labels: {meshswarm.rebalance: maybe}}`, `must be "auto" or "off"`},
 		{
 			"invalid label %s=%q: only replicated", `    deploy: {mode: global, labels: {meshswarm.rebalance: auto}}`,

@@ -43,7 +43,7 @@ type swarmStatus struct {
 	// OlderDefaults has, by stack, the names of today's defaults that it lacks.
 	OlderDefaults map[string][]string
 	// Sleepers has the stacks with an idle time.
-	Sleepers map[string]api.Sleeper `json:",omitempty"`
+	Sleepers map[string]api.Sleeper
 	// Backups has the volume sets, if the swarm has any off-site backups.
 	Backups []statusBackup
 	// Verification has the schedule of `backup --verify`, and its last outcome.
@@ -207,7 +207,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	s := &swarmStatus{
 		Node:     statusSelf{ID: in.NodeID, Hostname: info.Name, Addr: in.NodeAddr, State: in.LocalNodeState},
 		Problems: []health.Problem{}, Nodes: []statusNode{}, Services: []statusService{},
-		OlderDefaults: map[string][]string{}, Backups: []statusBackup{},
+		OlderDefaults: map[string][]string{}, Sleepers: map[string]api.Sleeper{}, Backups: []statusBackup{},
 	}
 	if in.LocalNodeState != swarm.LocalNodeStateActive {
 		s.Node.Error = cmp.Or(in.Error, string(in.LocalNodeState))
@@ -256,7 +256,7 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	s.Services = statusServices(all.Services, all.Tasks, all.Stats)
 	s.Backups = statusBackups(all.Nodes, all.Stats, time.Now())
 	maps.Copy(s.OlderDefaults, all.Stats.OlderDefaults)
-	s.Sleepers = all.Stats.Sleepers
+	maps.Copy(s.Sleepers, all.Stats.Sleepers)
 	s.Verification = all.Stats.Verification
 	return nil
 }
