@@ -6,7 +6,7 @@ COMMIT := $(shell git describe --always --exclude '*' --abbrev=7 --dirty=.dirty 
 VERSION := $(RELEASE)$(and $(filter %-dev,$(RELEASE)),$(COMMIT),+$(COMMIT))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 MODULES := . tools/dist integration/bench sched/swarmkitbench
 
 # The compiler is faster if it collects garbage only at a limit. -toolexec keeps that from the tests, and does not affect

@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
 # Checks JavaScript with eslint and tsc, and shell scripts with shellcheck: every file that git does not ignore, except
-# those in .ci/lint/older.txt. It installs its npm packages; scripts/tools.sh installs npm and shellcheck.
+# those in .ci/lint/older.txt. It needs Node.js 26 and shellcheck, and installs its npm packages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=.ci/lint
 
-for program in npm shellcheck; do
-  command -v $program >/dev/null || { echo "lint: $program is missing: run scripts/tools.sh as root" >&2 && exit 1; }
-done
+command -v npm >/dev/null || { echo "lint: npm is missing: install Node.js 26 or later" >&2 && exit 1; }
+command -v shellcheck >/dev/null || { echo "lint: shellcheck is missing: run scripts/tools.sh as root" >&2 && exit 1; }
 for dir in $tools integration/monitoring/testdata/browser; do # the second has the types of what the tests import
   [ "$dir/node_modules" -nt "$dir/package-lock.json" ] ||
-    (cd "$dir" && npm ci --ignore-scripts --no-audit --no-fund >/dev/null)
+    (cd "$dir" && npm ci --engine-strict --ignore-scripts --no-audit --no-fund >/dev/null)
 done
 
 javascript=() shell=()
@@ -31,7 +30,7 @@ $tools/node_modules/.bin/eslint --config $tools/eslint.config.js --max-warnings 
 # that follow.
 status=0
 said=$($tools/node_modules/.bin/tsc --allowJs --checkJs --strict --noEmit --skipLibCheck --pretty false \
-  --target es2023 --module preserve --moduleDetection force --lib es2023,dom,dom.iterable \
+  --target es2025 --module preserve --moduleDetection force --lib es2025,dom,dom.iterable \
   --typeRoots $tools/node_modules/@types --types node "${javascript[@]}") || status=$?
 [ $status -le 2 ] && { [ $status = 0 ] || [ -n "$said" ]; } || failed=1 # it has crashed
 printf %s "$said" | awk -F '(' 'NR == FNR { older[$0]; next }

@@ -19,7 +19,7 @@ needs=(
   mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs                                            # disks that lose their power
   docker-registry:docker-registry                                                  # counts the requests of deploys
   strace:strace                                                                    # makes a node's disk fail
-  chromium:chromium node:nodejs npm:npm shellcheck:shellcheck                      # the dashboard, the linters
+  chromium:chromium node:nodejs shellcheck:shellcheck                              # the dashboard, the linters
   promtool:prometheus ansible-playbook:ansible /usr/lib/python3/dist-packages/docker:python3-docker # clients
   sshd:openssh-server ssh-keygen:openssh-client sudo:sudo tcsh:tcsh zsh:zsh fish:fish # `node add`, completions
   crontab:cron curl:curl update-ca-certificates:ca-certificates                    # the manual's commands
@@ -72,6 +72,9 @@ if [ -n "${packages[*]}${programs[*]}" ] && [ $UID != 0 ]; then
   exit 1
 elif [ -n "${packages[*]}" ] && ! command -v apt-get >/dev/null; then
   say "this machine has no apt-get: install the same programs with its package manager"
+  exit 1
+elif [ -n "${modules[*]}" ] && ! node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; then
+  say "the linters and the browser tests need Node.js 26 or later, with npm: install it from nodejs.org"
   exit 1
 fi
 

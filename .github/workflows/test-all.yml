@@ -17,6 +17,9 @@ jobs:
           fetch-depth: 0 # the last release is built from the history
           persist-credentials: false
       - uses: ./.github/actions/newest-go # as for a release
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Allow user namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       # Only 14 GB of a runner's disk are promised, which the images and the build cache could fill.
@@ -28,12 +31,13 @@ jobs:
       - name: make test-all
         run: |
           goroot=$(go env GOROOT)
+          node=$(dirname "$(dirname "$(command -v node)")")
           sudo chown -R 0:0 . # git refuses another account's repository
           docker run --rm --init --privileged --cgroupns host --shm-size 1g \
             --volume "$PWD:/src" --workdir /src \
-            --volume "$goroot:/usr/local/go:ro" --volume /lib/modules:/lib/modules:ro \
+            --volume "$goroot:/usr/local/go:ro" --volume "$node:/opt/node:ro" --volume /lib/modules:/lib/modules:ro \
             --volume /var/lib/docker --volume /var/lib/containers --volume /home --volume /tmp --volume /var/tmp \
-            --env PATH=/usr/local/go/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+            --env PATH=/usr/local/go/bin:/opt/node/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
             --env MESHSWARM_TEST_STRICT=1 buildpack-deps:bookworm make test-all
       - name: Take the checkout back
         if: always()

@@ -1,6 +1,6 @@
 module github.com/meshswarm/meshswarm/tools/dist
 
-go 1.26.8
+go 1.27.4
 
 require (
 	github.com/google/go-containerregistry v0.20.6

@@ -13,7 +13,7 @@ var running sync.Mutex // GOMAXPROCS belongs to the whole process
 
 // Test is synctest.Test on one processor. A bubble's timer that is due at once runs on the thread that sets it, but all
 // timers of a bubble share one context of the race detector. Two of them on two threads corrupt it, and the test ends
-// with SIGSEGV (Go 1.26; see also go.dev/issue/78156). The detector finds races on one processor, too.
+// with SIGSEGV (seen in Go 1.26; go.dev/issue/78156). The detector finds races on one processor, too.
 func Test(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	running.Lock()

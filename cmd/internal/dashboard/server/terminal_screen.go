@@ -7,9 +7,9 @@ import (
 	"sync"
 	"unicode/utf8"
 
+	vt "charm.land/cvt"
 	uv "github.com/charmbracelet/ultraviolet"
 	"github.com/charmbracelet/x/ansi"
-	"github.com/charmbracelet/x/vt"
 )
 
 // Limits of a screen. With them, no output makes it take more than some tens of megabytes.
