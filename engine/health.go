@@ -28,9 +28,9 @@ const (
 	maxCheckOutput      = 4096
 )
 
-// healthFirst is the delay before the first check, for which Docker waits a whole interval. Most programs are ready by
-// then, and their tasks need not wait longer for requests. A failure of this check does not count.
-const healthFirst = 500 * time.Millisecond
+// earlyChecks are the delays before the first checks, for which Docker waits a whole interval. Most programs are ready
+// by then, and their tasks need not wait longer for requests. A failure of these checks does not count.
+var earlyChecks = []time.Duration{100 * time.Millisecond, 400 * time.Millisecond}
 
 func (c *ctr) hasCheck() bool {
 	h := c.Config.Healthcheck
@@ -64,14 +64,15 @@ func (hc *healthChecker) run(ctx context.Context, c *ctr) {
 	}
 	hc.table.change(c, func() { c.health = &container.Health{Status: container.Starting} })
 	begun := time.Now()
-	for first := true; ; first = false {
+	for n := 0; ; n++ {
+		early := n < len(earlyChecks) && hc.status(c) == container.Starting
 		starting := time.Since(begun) < h.StartPeriod && hc.status(c) == container.Starting
 		wait := cmp.Or(h.Interval, healthInterval)
 		if starting {
 			wait = min(wait, cmp.Or(h.StartInterval, healthStartInterval))
 		}
-		if first {
-			wait = min(wait, healthFirst)
+		if early {
+			wait = min(wait, earlyChecks[n])
 		}
 		if ctxtime.Sleep(ctx, wait) != nil {
 			return
@@ -88,7 +89,7 @@ func (hc *healthChecker) run(ctx context.Context, c *ctr) {
 		if r.ExitCode != 0 && c.shim().PausedSince(r.Start) {
 			continue
 		}
-		hc.note(c, r, first || time.Since(begun) < h.StartPeriod)
+		hc.note(c, r, early || time.Since(begun) < h.StartPeriod)
 	}
 }
 
