@@ -117,7 +117,9 @@ func TestMappedSenderOverIPv6OpensNoFlow(t *testing.T) {
 	for local, wantFlow := range map[string]bool{"2001:db8::2": false, "::ffff:127.0.0.1": true, "127.0.0.1": true} {
 		c := udpClient{port: key, client: netip.MustParseAddrPort("127.0.0.1:5555"), local: addr(local)}
 
-		if f := port.beginUDP(socket, c); (f != nil) != wantFlow {
+		port.forward(socket, c, []byte("hello"))
+
+		if f := pub.udp.find(c); (f != nil) != wantFlow {
 			t.Errorf("a datagram from loopback to %s has opened a flow: %v, want %v", local, f != nil, wantFlow)
 		}
 	}

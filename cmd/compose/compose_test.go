@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"go.yaml.in/yaml/v4"
-
 	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
 
@@ -71,13 +69,10 @@ func loaded(t *testing.T, file string) []byte {
 	if err := json.Unmarshal(text, &plain); err != nil {
 		t.Fatal(err)
 	}
-	var out bytes.Buffer
-	e := yaml.NewEncoder(&out)
-	e.SetIndent(2)
-	if err := e.Encode(tidy(plain)); err != nil {
+	if text, err = dump(tidy(plain)); err != nil {
 		t.Fatal(err)
 	}
-	return bytes.ReplaceAll(out.Bytes(), []byte(dir), []byte("DIR"))
+	return bytes.ReplaceAll(text, []byte(dir), []byte("DIR"))
 }
 
 // dropDeployHints removes what only a deploy reads, and is no part of the stack's meaning.

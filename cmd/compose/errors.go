@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -20,17 +19,15 @@ func (f *sourceFile) errorf(line int, format string, args ...any) error {
 	return fmt.Errorf("%s:%d: %w", f.name, line, fmt.Errorf(format, args...))
 }
 
-// yamlError returns a YAML syntax error with its place, and a hint for common mistakes. It uses reflection, because the
-// library does not export the types with the place.
+// yamlError returns a YAML syntax error with its place, and a hint for common mistakes.
 func yamlError(f *sourceFile, text string, err error) error {
-	v := reflect.Indirect(reflect.ValueOf(err))
-	if v.Kind() != reflect.Struct || !v.FieldByName("Mark").IsValid() {
+	syntax, ok := errors.AsType[*yaml.LoadError](err)
+	if !ok || syntax.Mark.Line == 0 {
 		return fmt.Errorf("%s: %w", f.name, err)
 	}
-	at := lineOfMark(v.FieldByName("Mark"), text)
-	begin := lineOfMark(v.FieldByName("ContextMark"), text)
-	what := v.FieldByName("Message").String()
-	context := v.FieldByName("ContextMessage").String()
+
+	at, begin := syntax.Mark.Line, syntax.ContextMark.Line
+	what, context := syntax.Message, syntax.ContextMsg
 	open := context != "" && at > 1+strings.Count(strings.TrimSpace(text), "\n")
 	switch {
 	case open: // the construct that began there is not closed
@@ -46,19 +43,9 @@ func yamlError(f *sourceFile, text string, err error) error {
 		}
 	}
 	near := strings.Join(lines[max(0, at-2):min(at, len(lines))], "\n")
-	fromParser := context != "" && v.Type().Name() == "ParserError"
+	fromParser := context != "" && syntax.Stage == yaml.ParserStage
 	structure := open || fromParser
 	return f.errorf(at, "invalid YAML: %s (%s)", what, yamlHint(near, structure))
-}
-
-// lineOfMark computes the line from the index in the text, because some marks count lines from 0 and some from 1.
-func lineOfMark(mark reflect.Value, text string) int {
-	i := int(mark.FieldByName("Index").Int())
-	if i == 0 {
-		return int(mark.FieldByName("Line").Int())
-	}
-	chars := []rune(text)
-	return 1 + strings.Count(string(chars[:min(i, len(chars))]), "\n")
 }
 
 // noBreak are spaces that YAML treats as letters. They come from web pages and word processors.

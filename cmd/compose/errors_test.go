@@ -70,6 +70,7 @@ func TestErrorsHavePlaces(t *testing.T) {
 			[]string{"2: service a extends b, which is not in"}},
 		"a job that extends": {service + "jobs:\n  j:\n    extends: a\n    triggers: {manual: true}",
 			[]string{"6: jobs.j.extends is not supported: …<<: *NAME"}},
+		"no percentage":    {service + "    mem_swappiness: 101", []string{"4: services.a.mem_swappiness: …0 and 100"}},
 		"two merges":       {"x-a: &a {}\n" + service + "    <<: *a\n    <<: *a", []string{"6: …write <<: [*a, *b]"}},
 		"no duration":      {service + "    stop_grace_period: 5x", []string{"4: services.a.stop_grace_period: …5x"}},
 		"no boolean":       {service + "    init: maybe", []string{"4: services.a.init: invalid boolean: maybe"}},

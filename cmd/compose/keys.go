@@ -96,11 +96,6 @@ func (l *load) checkKeys() error {
 	for _, f := range l.sources.files {
 		for _, doc := range f.docs {
 			known.check(root(doc), nil, map[*yaml.Node]bool{}, func(k *yaml.Node, path []string) {
-				if len(path) == 2 && path[0] == "jobs" && k.Value == "extends" { // compose-go has it from 2.18 on
-					wrong = append(wrong, f.errorf(k.Line, "jobs.%s.extends is not supported: give the shared keys "+
-						"a YAML anchor (&NAME), and merge them into the job with <<: *NAME", path[1]))
-					return
-				}
 				// Below a wildcard any name is allowed, so only names in the specification's own mappings are
 				// suggested.
 				hint := known.near(path, k.Value)
@@ -113,10 +108,28 @@ func (l *load) checkKeys() error {
 				wrong = append(wrong, fmt.Errorf("%s:%d: %s is not a key of a Compose file%s",
 					f.name, k.Line, strings.Join(append(slices.Clone(path), k.Value), "."), hint))
 			})
-			wrong = slices.Concat(wrong, checkPorts(f, doc), checkTargets(f, doc), checkOwnKeys(f, doc))
+			wrong = slices.Concat(wrong, checkPorts(f, doc), checkTargets(f, doc), checkOwnKeys(f, doc),
+				checkJobExtends(f, doc))
 		}
 	}
 	return errors.Join(wrong...)
+}
+
+// checkJobExtends refuses extends in a job. compose-go would follow it, but the limits on size, the places of errors
+// and the lists that are joined know only the services that extend others.
+func checkJobExtends(f *sourceFile, doc *yaml.Node) (wrong []error) {
+	jobs := child(root(doc), "jobs")
+	if jobs == nil {
+		return nil
+	}
+
+	for i := 1; i < len(jobs.Content); i += 2 {
+		if base := child(resolved(jobs.Content[i]), "extends"); base != nil {
+			wrong = append(wrong, f.errorf(base.Line, "jobs.%s.extends is not supported: give the shared keys "+
+				"a YAML anchor (&NAME), and merge them into the job with <<: *NAME", jobs.Content[i-1].Value))
+		}
+	}
+	return wrong
 }
 
 // checkPorts parses the short forms of ports, because compose-go does not report the place of an invalid one. It skips

@@ -63,10 +63,13 @@ func Merged(ctx context.Context, from Source) (text []byte, notes []string, err 
 	if version := l.version(); version != "" {
 		out.WriteString("version: " + strconv.Quote(version) + "\n")
 	}
-	e := yaml.NewEncoder(&out)
-	e.SetIndent(2)
-	err = e.Encode(model)
-	return out.Bytes(), l.valueNotes(), err
+	body, err := dump(model)
+	return append(out.Bytes(), body...), l.valueNotes(), err
+}
+
+// dump returns a value as YAML, in the layout of Docker's commands: no line is folded.
+func dump(v any) ([]byte, error) {
+	return yaml.Dump(v, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
 }
 
 // unnamed is a placeholder for the name of a stack that has none yet, until the text is written.

@@ -97,6 +97,10 @@ func parseViolation(err error, path string) (below, what string, ok bool) {
 }
 
 func validate(value any, path []string) error {
+	if _, ok := value.(map[any]any); ok {
+		return errors.New("a key is not text")
+	}
+
 	for _, part := range slices.Backward(path) {
 		value = map[string]any{part: value}
 	}

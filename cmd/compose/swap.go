@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// swapLabels returns the labels for memswap_limit and mem_swappiness. Values that Docker would refuse get a note,
-// because `docker stack deploy` ignores these keys. r may be nil.
+// swapLabels returns the labels for memswap_limit and mem_swappiness. A limit that Docker would refuse gets a note,
+// because `docker stack deploy` ignores the key. r may be nil.
 func (l *load) swapLabels(name string, s *types.ServiceConfig, r *swarm.ResourceRequirements) map[string]string {
 	labels := map[string]string{}
 	var memory int64
@@ -29,12 +29,7 @@ func (l *load) swapLabels(name string, s *types.ServiceConfig, r *swarm.Resource
 	}
 	services, _ := l.model["services"].(map[string]any)
 	written, _ := services[name].(map[string]any) // the type does not tell 0 from no value
-	switch n := int64(s.MemSwappiness); {
-	case written["mem_swappiness"] == nil, n == -1:
-	case n < 0 || n > 100:
-		l.noteAbout([]string{"services", name, "mem_swappiness"},
-			"mem_swappiness has no effect: write a number from 0 to 100")
-	default:
+	if n := int64(s.MemSwappiness); written["mem_swappiness"] != nil && n != -1 {
 		labels[state.LabelSwappiness] = strconv.FormatInt(n, 10)
 	}
 	if len(labels) == 0 {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -133,7 +132,7 @@ func (l *load) clusterSpec(raw any) (*volume.ClusterVolumeSpec, error) {
 	d.DisallowUnknownFields()
 	if err := d.Decode(out); err != nil {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			return nil, fmt.Errorf("%s: a %s is not allowed there", fileWords(wrong.Field), wrong.Value)
+			return nil, fmt.Errorf("%s: a %s is not allowed there", fileWords(raw, wrong.Field), wrong.Value)
 		}
 		return nil, err
 	}
@@ -235,9 +234,18 @@ func segments(v any) (map[string]string, error) {
 	return out, nil
 }
 
-var wordBegins = regexp.MustCompile(`([a-z])([A-Z])`)
-
-// fileWords returns a path of the Engine API's fields in the style of Compose files.
-func fileWords(path string) string {
-	return strings.TrimSuffix(clusterSpec+"."+strings.ToLower(wordBegins.ReplaceAllString(path, "${1}_$2")), ".")
+// fileWords returns a path in the result of apiWords as the file spells it.
+func fileWords(raw any, path string) string {
+	words := clusterSpec
+	for part := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '.' }) {
+		keys, _ := raw.(map[string]any)
+		for key := range keys {
+			if strings.ReplaceAll(key, "_", "") == part {
+				part = key
+				break
+			}
+		}
+		words, raw = words+"."+part, valueAt(raw, part)
+	}
+	return words
 }

@@ -37,10 +37,10 @@ func TestHasKeys(t *testing.T) {
 	}
 
 	for env, want := range map[string]bool{
-		loaded:                                    true,
-		loaded + " WANTED=pw VALKEY_PASSWORD=pw":  true,
-		loaded + " WANTED=pw":                     false,
-		`INFO=\nloading:0\r\nasync_loading:0\r\n`: false,
+		loaded:                                   true,
+		loaded + " WANTED=pw VALKEY_PASSWORD=pw": true,
+		loaded + " WANTED=pw":                    false,
+		`INFO=\nloading:0\r\nasync_loading:0\r\n`:               false,
 		`INFO=\nloading:1\r\nasync_loading:0\r\ndb0:keys=1\r\n`: false,
 	} {
 		sh := exec.Command(hasKeys[0], hasKeys[1:]...)

@@ -70,7 +70,7 @@ func TestSwapSettings(t *testing.T) {
 		{"a new service", "", plain + ", memswap_limit: 9m, mem_swappiness: 0}", "1048576,0"},
 		{"no swap", "", plain + ", memswap_limit: 8m}", "0,"},
 		{"any amount", "", plain + ", memswap_limit: -1, mem_swappiness: '60'}", "-1,60"},
-		{"what Docker refuses", "", plain + ", memswap_limit: 7m, mem_swappiness: 101}", ","},
+		{"what Docker refuses", "", plain + ", memswap_limit: 7m}", ","},
 		{"no memory limit", "", "a: {image: i, memswap_limit: 7m}", ","},
 		{"one that Docker has deployed", plain + "}", plain + ", memswap_limit: 8m}", ","},
 		{"whose tasks are replaced anyway", plain + "}", plain + ", memswap_limit: 8m, user: x}", "0,"},
