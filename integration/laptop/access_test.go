@@ -62,8 +62,7 @@ func TestRemoteAccess(t *testing.T) {
 	wantText(t, laptop.Must(t, watchDashboard), "node3")
 	session, stop := startProxy(t, laptop)
 	t.Run("proxy", func(t *testing.T) { testProxy(t, laptop) })
-	const commands = 2 + 6 // the dashboard, the proxy, and those of testProxy
-	wantLogins(t, before+commands, s.Servers[0])
+	wantSharedLogin(t, before, s.Servers[0])
 
 	login := lab.Children(lab.Children(session)[0]) // nsenter has started the proxy, and that has started ssh
 	if len(login) != 1 || syscall.Kill(login[0], syscall.SIGKILL) != nil {

@@ -67,6 +67,14 @@ func wantLogins(t *testing.T, want int, hosts ...*lab.Host) {
 	}
 }
 
+// wantSharedLogin checks that the commands since an earlier count of logins have shared one. It may be an older one.
+func wantSharedLogin(t *testing.T, before int, h *lab.Host) {
+	t.Helper()
+	if got := h.Logins() - before; got > 1 {
+		t.Errorf("%s has had %d further logins, want at most one", h.Name, got)
+	}
+}
+
 // wantNodes waits until the current swarm has exactly these nodes.
 func wantNodes(t *testing.T, laptop *lab.Host, want ...string) {
 	t.Helper()
@@ -150,7 +158,7 @@ func TestFromLaptop(t *testing.T) {
 	write(t, laptop, "shop/compose.yaml", shop)
 	before := servers[0].Logins()
 	wantText(t, laptop.Must(t, "cd shop; meshswarm deploy --build --wait shop"), "swarm: node1\n")
-	wantLogins(t, before+1, servers[0])
+	wantSharedLogin(t, before, servers[0])
 	laptop.Must(t, "meshswarm web ca >ca.pem")
 	// The site answers at a worker, and from the task behind the NAT, too.
 	tasks := map[string]bool{}

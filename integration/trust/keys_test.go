@@ -43,7 +43,7 @@ const (
 		.ports.{host_ip mode protocol published target} .{post_start pre_stop}.privileged
 		.volumes.{type read_only consistency tmpfs.mode tmpfs.size volume.nocopy}
 		.volumes.bind.{create_host_path propagation recursive selinux}
-		.triggers.{manual schedule.concurrency schedule.missed_fires} .x-timeout .x-mount .x-safe-deploys
+		.triggers.{manual schedule.concurrency schedule.missed_fires} .x-timeout .x-mount .x-safe-deploys .x-sleep
 		.x-web.{port http strip h2c log standby tls sticky compress hsts default dns timeout allow status max_body}
 		.x-web.{rate public} .devices.permissions
 		.x-copies.{count every keep pause failover max-age outside-every outside-keep wal} .x-backup`
