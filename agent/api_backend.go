@@ -104,6 +104,7 @@ func (d *daemon) member() (apiserver.Member, bool) {
 		Refusals:      m.refusals,
 		Snapshots:     m.volumes.Source,
 		Overlaps:      m.status.overlaps,
+		LongestGrace:  m.status.longestGrace,
 		Resolve:       dataplane.Resolve,
 		DialAddr:      m.plane.Stack.DialOwnTask,
 		TestWebhook:   m.jobs.notifier.Sender.Test,

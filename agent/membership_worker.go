@@ -28,7 +28,7 @@ func (m *membership) buildExecutor() (err error) {
 	if m.images, err = m.newImageExchange(); err != nil {
 		return err
 	}
-	content := func(ctx context.Context, task string, kind state.Kind, id string) ([]byte, bool, error) {
+	content := func(ctx context.Context, task string, kind state.Kind, id string) ([]byte, state.ContentForm, error) {
 		return m.session.content(ctx, task, kind, id)
 	}
 	m.clusterVolumes, err = csi.NewNode(csi.NodeConfig{

@@ -106,12 +106,14 @@ func (s *leaderSession) trust(rootsPEM []byte) {
 }
 
 // content fetches a secret or config for a task (executor.Content).
-func (s *leaderSession) content(ctx context.Context, task string, kind state.Kind, id string) ([]byte, bool, error) {
+func (s *leaderSession) content(
+	ctx context.Context, task string, kind state.Kind, id string,
+) ([]byte, state.ContentForm, error) {
 	c, err := s.Content(ctx, dispatch.ContentRequest{TaskID: task, Kind: kind, ID: id})
 	if errors.Is(err, rpc.ErrNotFound) {
 		err = fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	}
-	return c.Data, c.Template, err
+	return c.Data, c.Form, err
 }
 
 // stepDown passes the leadership to another manager, and waits for a session with the new leader. That leader can then

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -27,7 +28,7 @@ type nodeMeter struct {
 	facts           *facts.Facts
 	logs            *logstore.Store
 	status          *statusReporter
-	shutdownRisk    func() string // may be nil
+	shutdownRisk    func() (string, time.Duration) // may be nil
 }
 
 // newSampler returns what measures this node for the managers.
@@ -77,7 +78,9 @@ func (m nodeMeter) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.dataDir))
 	r.NoBoot = config.NoBoot(m.dataDir)
 	if m.shutdownRisk != nil {
-		r.ShutdownRisk = m.shutdownRisk()
+		var stopTime time.Duration
+		r.ShutdownRisk, stopTime = m.shutdownRisk()
+		r.StopSeconds = stopTime.Seconds()
 	}
 	r.Pace = control.PaceOf(m.status.get())
 	r.Disks = m.facts.Disks()

@@ -110,6 +110,16 @@ func (r *statusReporter) overlaps() []api.Overlap {
 	return control.Overlaps(slices.Collect(maps.Values(a.Networks)), dataplane.MeshSubnet(own), routes)
 }
 
+// longestGrace returns the longest grace period of the node's tasks.
+func (r *statusReporter) longestGrace() (longest time.Duration) {
+	for _, t := range r.assignments.Get().Tasks {
+		if !state.Terminal(t.Task.Status.State) {
+			longest = max(longest, state.StopGrace(&t.Spec))
+		}
+	}
+	return longest
+}
+
 // awaitReady reports the node as ready when it has assignments from the leader, or when a node that resumes has waited
 // long enough for a leader.
 func (r *statusReporter) awaitReady(ctx context.Context) error {

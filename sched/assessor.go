@@ -116,7 +116,7 @@ func (as *assessor) unchanged(s *serviceInfo, i *placeInfo) bool {
 	if t.DesiredState != swarm.TaskStateRunning || t.Unreachable || state.Terminal(t.Status.State) {
 		return false
 	}
-	if t.NodeID != "" && (as.b.lost(t) || as.b.onDrained(t)) {
+	if t.NodeID != "" && (as.b.lost(t) || as.b.onDrained(t) || as.b.stopsLast(t)) {
 		return false
 	}
 	return as.specCheck(s).upToDate(t)
@@ -148,7 +148,12 @@ func (as *assessor) coverage(s *serviceInfo, node string) coverage {
 	switch {
 	case n == nil, n.node == nil, down(n.node):
 		return unwanted
-	case n.node.Spec.Availability == swarm.NodeAvailabilityDrain, !s.revision().placeable(n.node):
+	case !s.revision().placeable(n.node):
+		return unwanted
+	case n.node.Spec.Availability == swarm.NodeAvailabilityDrain:
+		if d := as.b.drainOf(n); d != nil && d.keepsPinned && !s.service.Mode().Job() {
+			return kept
+		}
 		return unwanted
 	case disconnected(n.node):
 		return kept // nothing else can run there either

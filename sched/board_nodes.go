@@ -33,7 +33,7 @@ func (b *board) setNode(id string, n *state.Node) {
 	b.nodeChanged(id, old, i)
 	b.sourcesChanged(old, n)
 	b.data.SetNode(id, n)
-	i.hold = time.Time{}
+	i.hold, i.drain = time.Time{}, nil
 	delete(b.held, id)
 	delete(b.badDisks, id)
 	if n != nil {
@@ -128,7 +128,7 @@ func (b *board) onDrained(t *state.Task) bool {
 		return true
 	}
 	n := b.nodeOfTask(t)
-	if n == nil || !drained(n) || b.retained(t) {
+	if n == nil || !drained(n) || b.retained(t) || b.stopsLast(t) {
 		return false
 	}
 	if !disconnected(n) || n.Spec.Availability == swarm.NodeAvailabilityDrain {

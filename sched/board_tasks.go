@@ -267,6 +267,9 @@ func (b *board) markTask(old, t *state.Task) {
 		b.toReap.places[placeKey{t.ServiceID, t.Place()}] = struct{}{}
 		b.toPlace.retryAll = true
 	}
+	if endChanged {
+		b.markPinned(t.NodeID)
+	}
 	if beginsToAwaitOldTasks(old, t) {
 		b.touchPlace(t.ServiceID, t.Place())
 	}

@@ -110,6 +110,8 @@ func (ex *explainer) unmetReason(s *serviceInfo, t *state.Task) (why reason.Mess
 		return reason.Public("its node is down or gone"), next
 	case b.displaced(t):
 		return reason.Public("stops, because its volumes go to another node"), next
+	case b.stopsLast(t):
+		return reason.Public("its node is drained, and no other can run it: it stops last"), next
 	case b.onDrained(t):
 		return reason.Public("its node is drained: another task takes its place"), next
 	case disconnected(n.node):

@@ -23,7 +23,7 @@ func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
 		end = end.Add(t.Timeout) // its node stops it earlier
 	}
 	h.draft.together()
-	if state.Terminal(t.Status.State) || b.displaced(t.Task) || !end.After(b.now) {
+	if state.Terminal(t.Status.State) || b.displaced(t.Task) || b.isLeftAlone(t.Task) || !end.After(b.now) {
 		h.draft.setDesired(t.Task, swarm.TaskStateShutdown)
 		return
 	}
@@ -38,4 +38,13 @@ func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
 	c := *t.Task
 	c.DesiredState = swarm.TaskStateComplete
 	h.draft.put(&c)
+}
+
+// isLeftAlone reports whether a tool has lost its network, because the task beside which it runs has ended.
+func (b *board) isLeftAlone(t *state.Task) bool {
+	if t.Beside == "" {
+		return false
+	}
+	other := b.tasks[t.Beside]
+	return other == nil || state.Terminal(other.Status.State)
 }

@@ -22,6 +22,7 @@ type nodeInfo struct {
 	generic genericStock    // the node's generic resources, and what is used of them
 	ports   map[portKey]int // host-mode ports in use
 	hold    time.Time       // until when it gets no new tasks
+	drain   *drainInfo      // the last result of drainOf
 
 	failures map[revisionKey][]time.Time // oldest first
 }

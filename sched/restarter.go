@@ -34,6 +34,9 @@ func (rs *restarter) restart(s *serviceInfo, p state.Place) {
 		ended := state.Terminal(t.Status.State)
 		moved := b.lost(t) || b.onDrained(t)
 		if !ended && !moved {
+			if b.stopsLast(t) {
+				b.wakePlace(s.id, p, b.now.Add(pollInterval))
+			}
 			continue
 		}
 		if ended && !moved && t.DesiredState == swarm.TaskStateReady {

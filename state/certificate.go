@@ -24,6 +24,10 @@ const KindCertificate Kind = "certificate"
 type Certificate struct {
 	Host string `json:"Host"`
 	Header
+	// ForTasks is set if tasks get it as a secret. The sites of the host have another one, with another key.
+	ForTasks bool `json:"ForTasks,omitempty"`
+	// Renewed is when Chain has replaced one that tasks may still have.
+	Renewed time.Time `json:"Renewed,omitzero"`
 	// Chain and PrivateKey are PEM; both are empty before the first certificate. The key is in no answer of the API.
 	Chain      []byte `json:"Chain,omitempty"`
 	PrivateKey []byte `json:"PrivateKey,omitempty"`
@@ -135,7 +139,7 @@ func (c *Certificate) Ordered() bool {
 func (c *Certificate) Kind() Kind { return KindCertificate }
 
 // Key implements Object.
-func (c *Certificate) Key() string { return c.Host }
+func (c *Certificate) Key() string { return CertificateKey(c.Host, c.ForTasks) }
 
 // CloneObject implements Object.
 func (c *Certificate) CloneObject() Object { return c.Clone() }
@@ -143,9 +147,9 @@ func (c *Certificate) CloneObject() Object { return c.Clone() }
 // Clone returns a copy that shares nothing with c.
 func (c *Certificate) Clone() *Certificate { return deepClone(c) }
 
-// Certificate finds the certificate of a host.
-func (v View) Certificate(host string) *Certificate {
-	return get[*Certificate](v, KindCertificate, host)
+// Certificate finds a certificate by its key, which for sites is their host.
+func (v View) Certificate(key string) *Certificate {
+	return get[*Certificate](v, KindCertificate, key)
 }
 
 // Certificates lists all certificates, also those of hosts without a site.

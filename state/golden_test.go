@@ -48,6 +48,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "volume-set-report", goldentest.JSON[VolumeSetReport]())
 	goldentest.Check(t, "volume-grant", goldentest.JSON[VolumeGrant]())
 	goldentest.Check(t, "hook", goldentest.JSON[Hook]())
+	goldentest.Check(t, "reboot", goldentest.JSON[Reboot]())
 	goldentest.CheckWords(t, map[string]any{
 		"com.docker.stack.namespace":    LabelStack,
 		"com.docker.network.driver.mtu": OptionMTU,

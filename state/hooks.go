@@ -157,6 +157,35 @@ func (s *Service) OneOffRevision(v View, h Hook) *Revision {
 	return s.hookRevision(h, i)
 }
 
+// ToolRevision is OneOffRevision for a tool that runs beside a task, from the image of h. Of the service, it has only
+// the runtime and the limits that an admin has set: no secrets, variables or mounts.
+func (s *Service) ToolRevision(v View, h Hook) *Revision {
+	r := s.OneOffRevision(v, h)
+	c := &swarm.ContainerSpec{
+		Image: h.Image, Command: h.Entrypoint, Args: h.Command, Env: h.Environment, User: h.User, Dir: h.WorkingDir,
+		Healthcheck: r.Spec.ContainerSpec.Healthcheck,
+	}
+	if runtime := r.Spec.ContainerSpec.Labels[LabelRuntime]; runtime != "" {
+		c.Labels = map[string]string{LabelRuntime: runtime}
+	}
+
+	// In a network of the swarm, it gets no address of its own.
+	own := swarm.NetworkAttachmentConfig{Target: cmp.Or(OwnNetworkOf(&r.Spec), "none")}
+	r.Spec = s.Confinement.confine(swarm.TaskSpec{
+		ContainerSpec: c, Networks: []swarm.NetworkAttachmentConfig{own}, RestartPolicy: r.Spec.RestartPolicy,
+		Runtime: r.Spec.Runtime,
+	})
+	return r
+}
+
+// RegistryAuthFor returns the service's registry login for one of its tasks. A tool's registry must not get it.
+func (s *Service) RegistryAuthFor(t *Task) string {
+	if t.Beside != "" {
+		return ""
+	}
+	return s.RegistryAuth
+}
+
 func (s *Service) hookRevision(h Hook, i int) *Revision {
 	r := s.Revision().Clone()
 	r.SpecVersion = s.SpecVersion + uint64(i+1)*hookVersions

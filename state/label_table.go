@@ -36,6 +36,10 @@ var otherLabels = label.Table{
 		Key: LabelWebKeys, On: label.Node, Needs: feature.Base,
 		Syntax: label.Boolean, Deployer: label.Refused, Viewer: label.Shown,
 	},
+	{
+		Key: LabelReboot, On: label.Node, Internal: true, Needs: feature.Base,
+		Syntax: label.Parsed(ParseReboot), Deployer: label.Refused, Viewer: label.Hidden,
+	},
 
 	// The swarm.
 	{

@@ -353,6 +353,8 @@ type Task struct {
 	// OneOff is set, with Hook, for a command that a user runs once. Attached is set when that command may start.
 	OneOff   bool `json:"OneOff,omitempty"`
 	Attached bool `json:"Attached,omitempty"`
+	// Beside is set, with OneOff, for a tool from another image. It is the task whose network the tool shares.
+	Beside string `json:"Beside,omitempty"`
 	// Files is set, with OneOff, for a task through which `meshswarm cp` reaches the volumes of a slot. It runs no
 	// program. Renewed is when its client last asked to keep it.
 	Files   bool      `json:"Files,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -198,4 +199,12 @@ func portsOf(e *swarm.EndpointSpec) []swarm.PortConfig {
 // client waits for a service without sites and published ports.
 func MayExit(spec *swarm.ServiceSpec) bool {
 	return spec.Labels[LabelWeb] == "" && len(portsOf(spec.EndpointSpec)) == 0
+}
+
+// StopGrace returns how long a task may take to stop.
+func StopGrace(spec *swarm.TaskSpec) time.Duration {
+	if c := spec.ContainerSpec; c != nil && c.StopGracePeriod != nil {
+		return *c.StopGracePeriod
+	}
+	return DefaultStopGrace
 }

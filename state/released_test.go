@@ -20,6 +20,7 @@ var unreleased = map[string]string{
 	"cluster OpenRoutes":    "it is stored together with the level of feature.InheritedGuards",
 	"service AllowsByPool":  "control sets it only with feature.InheritedGuards",
 	"service Machine":       "control records it only with feature.ClosedMachines",
+	"task Beside":           "control refuses such a command without feature.Tools",
 	"task Served":           "agent/manager/dispatch sets it only with feature.OneShots",
 	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
 	"node MachinePaths":     "agent/manager/dispatch stores the report only with feature.InPlaceBackups",
@@ -27,6 +28,9 @@ var unreleased = map[string]string{
 	"volumeset InPlace":     "sched/volumeset creates such sets only with feature.InPlaceBackups",
 	"volumeset Paths":       "only a set that is InPlace has any",
 	"volumeset HolderName":  "only a set that is InPlace has it",
+
+	"certificate ForTasks": "control refuses the secrets without feature.TaskCertificates",
+	"certificate Renewed":  "only a certificate that is ForTasks has it",
 
 	"service Sleep":                                 "Service.Start and the label need feature.Sleep",
 	"service Confinement.Sleep":                     "it is copied from a user's scope",

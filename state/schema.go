@@ -77,7 +77,7 @@ func newObjectWithKey(k Kind, key string) (Object, error) {
 	case *Image:
 		o.ID = key
 	case *Certificate:
-		o.Host = key
+		o.Host, o.ForTasks = ParseCertificateKey(key)
 	case *Deploy:
 		if err := o.setKey(key); err != nil {
 			return nil, err

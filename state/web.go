@@ -117,15 +117,25 @@ type AssignedWeb struct {
 	// Pools are the swarm's own addresses, if a site has the option allow and Service.AllowsByPool is set. The option
 	// then admits tasks only by a subnet that lies inside one of them.
 	Pools []netip.Prefix `json:"Pools,omitempty"`
+	// Challenges is View.NeedsChallenges. Sites may then be empty.
+	Challenges bool `json:"Challenges,omitempty"`
 }
 
-// AssignedWeb returns the sites of a service for the nodes, nil if it has none.
+// Ports returns the ports that all nodes open for the service.
+func (w *AssignedWeb) Ports() []uint16 {
+	if w.Challenges {
+		return []uint16{w.Settings.HTTPPort, w.Settings.HTTPSPort}
+	}
+	return w.Settings.Ports(w.Sites)
+}
+
+// AssignedWeb returns the sites of a service for the nodes, nil if it needs no web port.
 func (v View) AssignedWeb(s *Service) *AssignedWeb {
-	sites := s.Sites()
-	if len(sites) == 0 {
+	sites, challenges := s.Sites(), v.NeedsChallenges(s)
+	if len(sites) == 0 && !challenges {
 		return nil
 	}
-	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: v.InheritsGuards()}
+	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: v.InheritsGuards(), Challenges: challenges}
 	if s.AllowsByPool && slices.ContainsFunc(sites, func(site sitespec.Site) bool { return site.Allow != "" }) {
 		w.Pools = v.ownSubnets()
 	}

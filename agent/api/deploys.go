@@ -44,8 +44,20 @@ func (c Client) RenewLogin(ctx context.Context, service, image, auth string) err
 type OneOffSpec struct {
 	state.Hook
 	TTY bool `json:"tty,omitempty"`
+	// Beside is the ID of a running task of the service. The command then runs in that task's network, from Image.
+	Beside string `json:"beside,omitempty"`
+	// Volumes are mounted besides those of the service, or instead of one at the same path. They are on Node.
+	Volumes []OneOffVolume `json:"volumes,omitempty"`
+	Node    string         `json:"node,omitempty"`
 	// Timeout is in nanoseconds; 0 is state.DefaultOneOffTimeout.
 	Timeout time.Duration `json:"timeout,omitempty"`
+}
+
+// OneOffVolume is a named volume that a one-off command mounts.
+type OneOffVolume struct {
+	Name     string `json:"name"`
+	Target   string `json:"target"`
+	ReadOnly bool   `json:"read_only,omitempty"`
 }
 
 // OneOff answers CreateOneOff.

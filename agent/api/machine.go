@@ -28,6 +28,8 @@ type Machine struct {
 	Drained bool `json:"Drained,omitempty"`
 	// Overlaps are the subnets that the node knows, and that its machine also has routes to.
 	Overlaps []Overlap `json:"Overlaps,omitempty"`
+	// LongestGrace is the longest stop_grace_period of the node's tasks, in nanoseconds.
+	LongestGrace time.Duration `json:"LongestGrace,omitempty"`
 	// PortErrors has the published ports that the node cannot serve ("8080/tcp"), with the reasons.
 	PortErrors map[string]string `json:"PortErrors,omitempty"`
 }

@@ -168,6 +168,11 @@ func (c Client) Explain(ctx context.Context, service string) (json.RawMessage, e
 	return Ask[json.RawMessage](ctx, c, RouteExplain.For(service))
 }
 
+// Pinned returns the IDs of a node's tasks that no other node can run. A drain stops them last.
+func (c Client) Pinned(ctx context.Context, node string) ([]string, error) {
+	return Ask[[]string](ctx, c, RouteNodePinned.For(node))
+}
+
 // Rebalance spreads the replicas of a service evenly. The status is 400 for a service that is not replicated, and 409
 // during an update, even a paused one, or another rebalancing.
 func (c Client) Rebalance(ctx context.Context, service string) (RebalanceResponse, error) {

@@ -51,6 +51,9 @@ var RouteNodeLog = define(Route{
 	IfDown:  `its log is the file "log" in its data directory`,
 })
 
+// RouteNodePinned lists the tasks of a node that no other node can run.
+var RouteNodePinned = define(Route{Method: http.MethodGet, Path: "/meshswarm/pinned/{id}", ServedBy: ByLeader})
+
 // RouteNodeAudit returns a node's audit log.
 var RouteNodeAudit = define(Route{
 	Method: http.MethodGet, Path: "/meshswarm/nodes/{id}/audit", ServedBy: ByNamedNode,

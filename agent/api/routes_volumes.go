@@ -60,13 +60,15 @@ var RouteRestoreVolume = define(Route{
 var RouteSnapshots = define(Route{
 	Method: http.MethodGet, Path: "/meshswarm/snapshots", ServedBy: ByManager,
 	CatchesUp: true,
+	Deployer:  DeployerRule{Gets: OwnObjects, Params: "volume reach"},
 })
 
 // RouteReadSnapshot returns the files in a snapshot.
 var RouteReadSnapshot = define(Route{
 	Method: http.MethodPost, Path: "/meshswarm/volumes/{name}/snapshot", ServedBy: ByManager,
-	Streams: true,
-	Audit:   Audit{Verb: "snapshot read"},
+	Streams:  true,
+	Audit:    Audit{Verb: "snapshot read"},
+	Deployer: DeployerRule{Gets: OwnObjects, Params: "id node as wal"},
 })
 
 // RouteTakeSnapshot requests a snapshot that is kept.

@@ -163,6 +163,8 @@ type NodeStats struct {
 	NoBoot bool `json:"NoBoot,omitempty"`
 	// ShutdownRisk is ShutdownUnordered or ShutdownHasty if the node may not stop in order when its machine shuts down.
 	ShutdownRisk string `json:"ShutdownRisk,omitempty"`
+	// StopSeconds is how long systemd then waits for the node and its tasks; absent for no limit.
+	StopSeconds float64 `json:"StopSeconds,omitempty"`
 	// RefusedBalancer is the address of a load balancer that has connected in the last minute without the required
 	// header of the PROXY protocol.
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`

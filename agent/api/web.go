@@ -27,6 +27,8 @@ type Site struct {
 	Guards map[string]string `json:"Guards,omitempty"`
 	// OpenProblem says why a site from before an upgrade admits more clients than a new one would, and what to add.
 	OpenProblem string `json:"OpenProblem,omitempty"`
+	// ForTasks is set if this is no site, but a certificate that the service's tasks get. It has no URL.
+	ForTasks bool `json:"ForTasks,omitempty"`
 	// Source is where the present certificate is from: "acme", "swarm" or "secret". Without one it is absent, as are
 	// Issuer and Expires.
 	Source  string    `json:"Source,omitempty"`
@@ -70,7 +72,7 @@ type SiteAuthority struct {
 	Cert string `json:"Cert"`
 }
 
-// Sites lists the sites of all services, in the order of their routes.
+// Sites lists the sites of all services, in the order of their routes, and then the certificates of tasks.
 func (c Client) Sites(ctx context.Context) ([]Site, error) {
 	return Ask[[]Site](ctx, c, RouteSites.Request())
 }

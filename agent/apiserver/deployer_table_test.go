@@ -74,6 +74,9 @@ var deployerTable = []deployerRow{
 	{"GET /configs/<config>", "", 200, "shop_conf"},
 	{"GET /networks/<network>?verbose=1", "", 200, "shop_net"},
 	{"GET /volumes/<volume>", "", 200, "shop_data"},
+	{"GET /meshswarm/snapshots", "", 200, `"Snapshots":[]`},
+	{"GET /meshswarm/snapshots?volume=<volume>", "", 404, "has no snapshots"},
+	{"POST /meshswarm/volumes/<volume>/snapshot?id=1", "", 404, "has no snapshot"},
 	{"POST /meshswarm/secrets/<secret>/compare", "shop", 200, `"Same":true`},
 	{"POST /meshswarm/stacks/<stack>/rotated?kind=secret&of=shop_key", "shop", 200, `"Same":false`},
 	{"GET /meshswarm/secrets/<secret>/files", "", 400, "does not have the files of a project"},
@@ -129,7 +132,7 @@ GET /meshswarm/nodes/self/df  POST /meshswarm/nodes/self/prune
 GET /meshswarm/nodes/self/doctor  POST /meshswarm/nodes/self/export  PUT /meshswarm/nodes/self/import
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/<volume>
-GET /meshswarm/snapshots  POST /meshswarm/volumes/<volume>/snapshot  POST /meshswarm/volumes/<volume>/spare
+POST /meshswarm/volumes/<volume>/spare  GET /meshswarm/pinned/node1
 GET /meshswarm/volumes/<volume>/set  POST /meshswarm/volumes/<volume>/move  DELETE /meshswarm/volumes/<volume>/move
 POST /meshswarm/volumes/<volume>/failover  POST /meshswarm/volumes/<volume>/restore
 POST /meshswarm/volumes/<volume>/snapshots  DELETE /meshswarm/volumes/<volume>/snapshots

@@ -109,6 +109,8 @@ func (s *Server) deployerHandlers() map[*api.Route]httputils.APIFunc {
 		api.RouteStats:           s.getOwnStats,
 		api.RouteServiceStats:    s.getOwnServiceStats,
 		api.RouteDryRun:          s.dryRunOwn,
+		api.RouteSnapshots:       snapshotRoutes{s}.list,
+		api.RouteReadSnapshot:    snapshotRoutes{s}.read,
 		api.RouteKnownTag:        s.knownTag,
 		api.RoutePlanBuild:       s.planBuild,
 		api.RouteBaseImages:      s.provideBases,

@@ -40,6 +40,9 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 	if member, _ := s.cfg.Member(); member.Overlaps != nil {
 		m.Overlaps = member.Overlaps()
 	}
+	if member, _ := s.cfg.Member(); member.LongestGrace != nil {
+		m.LongestGrace = member.LongestGrace()
+	}
 	if s.cfg.StartError != nil {
 		m.StartError = s.cfg.StartError()
 	}

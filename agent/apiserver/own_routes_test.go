@@ -65,6 +65,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /nodes/n/doctor":               func() { c.Doctor(ctx, "n") },
 		`POST /nodes/n/check {}`:            func() { _, _ = c.CheckNode(ctx, "n", state.NodeCheck{}) },
 		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, api.DryRunRequest{}) },
+		"GET /pinned/n1":                    func() { c.Pinned(ctx, "n1") },
 		"GET /services/web/explain":         func() { c.Explain(ctx, "web") },
 		"GET /services/web/egress":          func() { c.Egress(ctx, "web") },
 		"GET /runs":                         func() { c.Runs(ctx) },

@@ -137,6 +137,8 @@ type Member struct {
 	DialAddr func(context.Context, netip.AddrPort) (net.Conn, error)
 	// Overlaps returns Machine.Overlaps.
 	Overlaps func() []api.Overlap
+	// LongestGrace returns Machine.LongestGrace.
+	LongestGrace func() time.Duration
 	// TestWebhook sends a webhook a message.
 	TestWebhook func(context.Context, state.View, state.Webhook) error
 }
@@ -245,12 +247,13 @@ func New(cfg Config) (*Server, error) {
 // Listening is closed when the socket accepts connections.
 func (s *Server) Listening() <-chan struct{} { return s.listening }
 
-// LeaderJobs returns the loops that finish what requests have stored: deploys, and the removal of volumes. The caller
-// runs them while this node leads (manager.Jobs).
+// LeaderJobs returns the loops that finish what requests have stored: deploys, the removal of volumes, and the
+// renewal of tasks' certificates. The caller runs them while this node leads (manager.Jobs).
 func (s *Server) LeaderJobs() []func(context.Context) {
 	return []func(context.Context){
 		func(ctx context.Context) { s.backend.RunDeploys(ctx, s.log) },
 		func(ctx context.Context) { s.backend.RunDiscards(ctx, s.log) },
+		func(ctx context.Context) { s.backend.RunRenewals(ctx, s.log) },
 	}
 }
 

@@ -46,7 +46,7 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 	if err != nil {
 		return err
 	}
-	all, err := s.find(ctx, v, r.FormValue("volume"), reach)
+	all, err := s.find(ctx, v, s.server.backendFor(r).MayReadSet(v), r.FormValue("volume"), reach)
 	if err != nil {
 		return err
 	}
@@ -54,11 +54,12 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 }
 
 // find returns the snapshots that contain a volume, or all snapshots if volume is "". A volume that was removed from
-// its volume set is still in the older snapshots of that set.
+// its volume set is still in the older snapshots of that set. mayRead is control.Backend.MayReadSet.
 func (s snapshotRoutes) find(
-	ctx context.Context, v state.View, volume string, reach reachQuery,
+	ctx context.Context, v state.View, mayRead control.SetFilter, volume string, reach reachQuery,
 ) (api.SnapshotList, error) {
-	sets, own := v.VolumeSets(), setsWith(v, volume)
+	isReadable := func(set *state.VolumeSet) bool { return mayRead(set, set.Volumes) }
+	sets, own := keep(v.VolumeSets(), isReadable), keep(setsWith(v, volume), isReadable)
 	if len(own) > 0 {
 		sets = own
 	}
@@ -71,11 +72,12 @@ func (s snapshotRoutes) find(
 	}
 	asking.Wait()
 	all := api.SnapshotList{Snapshots: []api.Snapshot{}, Spans: map[string][]snapshot.Span{}}
-	for _, list := range lists {
+	for i, list := range lists {
 		maps.Copy(all.Spans, list.Spans)
 		all.Warnings = append(all.Warnings, list.Warnings...)
-		all.Snapshots = append(all.Snapshots, slices.DeleteFunc(list.Snapshots,
-			func(x api.Snapshot) bool { return volume != "" && !x.Has(volume) })...)
+		all.Snapshots = append(all.Snapshots, keep(list.Snapshots, func(x api.Snapshot) bool {
+			return (volume == "" || x.Has(volume)) && mayRead(sets[i], volumesIn(x))
+		})...)
 	}
 	slices.Sort(all.Warnings)
 	all.Warnings = slices.Compact(all.Warnings)
@@ -84,6 +86,13 @@ func (s snapshotRoutes) find(
 			"them, and --outside FILE reads the off-site ones", volume, state.LabelVolumeCopies)
 	}
 	return all, nil
+}
+
+func volumesIn(x api.Snapshot) (names []string) {
+	for _, v := range x.Volumes {
+		names = append(names, v.Name)
+	}
+	return names
 }
 
 // setsWith returns the sets that have a volume of this name. There are several if nodes each have their own. A set that
@@ -168,11 +177,12 @@ func (s snapshotRoutes) read(
 		return err
 	}
 	volume, id := vars["name"], r.FormValue("id")
+	mayRead := s.server.backendFor(r).MayReadSet(v)
 	var set *state.VolumeSet
 	if sets := setsWith(v, volume); len(sets) == 1 {
 		set = sets[0]
 	} else {
-		all, err := s.find(ctx, v, volume, reachQuery{})
+		all, err := s.find(ctx, v, mayRead, volume, reachQuery{})
 		if err != nil {
 			return err
 		}
@@ -180,7 +190,7 @@ func (s snapshotRoutes) read(
 			set = v.VolumeSet(all.Snapshots[i].Set)
 		}
 	}
-	if set == nil {
+	if set == nil || !mayRead(set, append([]string{volume}, set.Volumes...)) {
 		return apierr.NotFound("volume %s has no snapshot %.20q", volume, id)
 	}
 	node, err := control.FindWorkingNode(v, cmp.Or(r.FormValue("node"), set.Holder))

@@ -96,7 +96,7 @@ var accessTable = []accessRow{
 const adminsOnly = `
 GET /swarm  GET /swarm/unlockkey  POST /swarm/init  POST /swarm/join  POST /swarm/leave  POST /swarm/update
 POST /swarm/unlock  POST /services/create  POST /services/web/update  DELETE /services/web
-POST /nodes/node2/update  DELETE /nodes/node2
+POST /nodes/node2/update  DELETE /nodes/node2  GET /meshswarm/pinned/node2
 POST /secrets/create  POST /secrets/pw/update  DELETE /secrets/pw
 POST /configs/create  POST /configs/conf/update  DELETE /configs/conf
 POST /networks/create  POST /networks/prune  POST /networks/app/connect  POST /networks/app/disconnect

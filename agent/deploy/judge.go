@@ -70,6 +70,8 @@ func (r *run) judge(s *Service) verdict {
 		return verdict{failure: f}
 	}
 	switch {
+	case c != nil && !s.NoCertificate.Empty():
+		return verdict{failure: failureOf(s, nil, "service %s: %s", s.Spec.Name, s.NoCertificate)}
 	case s.Stopped:
 		return verdict{detail: waitsToStart, failure: r.overdue(s, r.Moved, waitsToStart)}
 	case state.Scheduled(&s.Spec):

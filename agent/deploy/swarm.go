@@ -40,6 +40,8 @@ type Service struct {
 	// MergesFiles is set if the service's project files are in a volume that tasks have changed. LacksFiles is set if
 	// that volume holds another version of those files than the service's spec.
 	MergesFiles, LacksFiles bool
+	// NoCertificate says why its tasks get no valid certificate that they need, if that is so.
+	NoCertificate reason.Message
 }
 
 // Task is a task as the API shows it.

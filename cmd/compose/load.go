@@ -232,7 +232,11 @@ func (l *load) merge(ctx context.Context) (err error) {
 			seal(o)
 		}
 	}}
-	model, err := loader.LoadModelWithContext(ctx, l.config, options...)
+	config, err := l.withCertificates()
+	if err != nil {
+		return err
+	}
+	model, err := loader.LoadModelWithContext(ctx, config, options...)
 	if l.tooLarge != nil {
 		return l.tooLarge
 	}
@@ -242,6 +246,7 @@ func (l *load) merge(ctx context.Context) (err error) {
 	if err != nil {
 		return l.explainErrors(err)
 	}
+	dropEmptyDrivers(model)
 	if !l.Raw {
 		jobsToServices(l, model)
 		if len(l.problems) > 0 {

@@ -75,6 +75,11 @@ var extensions = []extension{
 		name: jobTimeout, places: []string{inJob}, typos: 2, advice: "write it in the job, indented like image",
 		isOurs: func(path []string, _ *yaml.Node) bool { return slices.Index(path, "jobs") == 0 },
 	},
+	{
+		name: certificateKey, places: []string{"secrets.*"}, typos: 2, near: regexp.MustCompile(`^x-certs?$`),
+		advice: "write it in a top-level secret, and give the service that secret",
+		isOurs: func(_ []string, value *yaml.Node) bool { return value.Kind == yaml.ScalarNode },
+	},
 	{name: clusterSpec, places: []string{"volumes.*"}, typos: 2, advice: "write it in a top-level volume"},
 	{name: safeDeploysKey, places: []string{""}, typos: 2, advice: "write it at the top level, for the whole stack"},
 	{

@@ -29,6 +29,10 @@ func (l *load) secretsAndConfigs() {
 		if onlyForBuilds(l, key) {
 			continue
 		}
+		if isCertificate(l.project.Secrets[key]) {
+			l.stack.Secrets = append(l.stack.Secrets, l.certificate(key, l.project.Secrets[key]))
+			continue
+		}
 		o := types.FileObjectConfig(l.project.Secrets[key])
 		out := Secret{Key: key, External: bool(o.External)}
 		out.Spec.Name = l.objectName(key, o)
@@ -197,7 +201,13 @@ func (l *load) noteDecimalModes(service, section string) {
 func (l *load) secretReferences(service string, list []types.ServiceSecretConfig) []*swarm.SecretReference {
 	l.noteDecimalModes(service, "secrets")
 	out := []*swarm.SecretReference{}
-	for _, r := range lastOfEach(l, list, func(r types.ServiceSecretConfig) string { return r.Source }) {
+	identity := func(r types.ServiceSecretConfig) string {
+		if isCertificate(l.project.Secrets[r.Source]) { // its key and its chain may have a target each
+			return r.Source + " " + r.Target
+		}
+		return r.Source
+	}
+	for _, r := range lastOfEach(l, list, identity) {
 		o, there := l.project.Secrets[r.Source]
 		if !there {
 			l.errorAbout([]string{"services", service, "secrets"},

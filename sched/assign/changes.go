@@ -98,7 +98,9 @@ func sameServiceForTasks(a, b *state.Service) bool {
 // settings for sites, the users in secrets, and the networks' subnets.
 func (d *dirty) noteSites(v state.View, option string) {
 	for _, s := range v.Services() {
-		if label := s.Spec.Labels[state.LabelWeb]; label != "" && strings.Contains(label, option) {
+		label := s.Spec.Labels[state.LabelWeb]
+		usesWeb := label != "" || len(v.CertificateDomains(s)) > 0
+		if usesWeb && strings.Contains(label, option) {
 			d.services[s.ID] = struct{}{}
 		}
 	}

@@ -33,7 +33,7 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 			b.labels = egress.Confine(b.labels)
 		}
 		b.machine = s.Machine.For(t)
-		b.auth = s.RegistryAuth
+		b.auth = s.RegistryAuthFor(t)
 		b.former = s.FormerPorts[t.SpecVersion]
 		if b.revision != nil && !s.PendingDelete {
 			b.discards = state.DiscardsInTheWay(v.Node(t.NodeID), t, b.revision.Spec.ContainerSpec, b.labels)

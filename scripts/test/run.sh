@@ -71,7 +71,7 @@ build() {
 
 images() {
   go run ./integration/internal/images/load &&
-    go run ./integration/internal/images/load -make meshswarm-example/{shell,applications,daemons,apt,languages}:1
+    go run ./integration/internal/images/load -make meshswarm-example/{shell,applications,daemons,apt,languages,mail}:1
 }
 
 programs() { build && make --no-print-directory laptop && scripts/release/build-last.sh; }

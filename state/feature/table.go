@@ -16,6 +16,9 @@ var table = []*Feature{
 	InheritedGuards,
 	ClosedMachines,
 	Sleep,
+	TaskCertificates,
+	Reboots,
+	Tools,
 }
 
 // InPlaceBackups are the backups of a machine's paths, and of volumes that each node has for itself.
@@ -54,6 +57,15 @@ var ClosedMachines = &Feature{level: 7, name: "closing a machine's ports to its 
 
 // Sleep stops idle stacks, and makes clients wait while a stack starts.
 var Sleep = &Feature{level: 7, name: "a stack that sleeps"}
+
+// TaskCertificates are secrets that hold a certificate of the swarm.
+var TaskCertificates = &Feature{level: 7, name: "a certificate for tasks"}
+
+// Reboots drain a node without stopping the tasks that no other node can run.
+var Reboots = &Feature{level: 7, name: "`node reboot`", instead: "reboot the machines one at a time"}
+
+// Tools are one-off commands with another image, beside a task, or with further volumes.
+var Tools = &Feature{level: 7, name: "a command with another image or volume"}
 
 // Generations lets a swarm that was never restored write its backups under names that the last release takes for
 // another swarm's. A restored swarm does so at any level, because its predecessor may return.

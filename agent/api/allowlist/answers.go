@@ -125,7 +125,7 @@ const (
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
 		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Rate Wildcard Guards{*}
-		OpenProblem:t =Reasons`
+		ForTasks OpenProblem:t =Reasons`
 
 	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
@@ -137,7 +137,8 @@ const (
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:f Ways{*}
-		Disks{Path:f Free Size FreeInodes Inodes ReadOnly} RefusedBalancer ShutdownRisk Tasks{` + usageFields + `}
+		Disks{Path:f Free Size FreeInodes Inodes ReadOnly} RefusedBalancer ShutdownRisk StopSeconds
+		Tasks{` + usageFields + `}
 		LogsNotKept TrafficBudget{Size Used Refusals Refusing} Shortages{Service Cause Count}
 		Pace{Starved RaftWrite Elections} MachinePorts{Service Protocol Port StillOpen}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}

@@ -1,7 +1,9 @@
 package health
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -39,6 +41,47 @@ func shutdownProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 			"see the step for root"
 		p.Command = "meshswarm doctor " + n.ID
 		found = append(found, p)
+	}
+	return found
+}
+
+// CutsShort reports whether a shutdown of a node's machine would kill a task before its grace period has ended.
+func CutsShort(n api.NodeStats, spec *swarm.TaskSpec) bool {
+	return n.StopSeconds > 0 && state.StopGrace(spec).Seconds() >= n.StopSeconds
+}
+
+// graceProblems finds the nodes whose shutdown would not wait for the grace period of one of their tasks.
+func graceProblems(
+	nodes []swarm.Node, services []swarm.Service, tasks map[string][]*swarm.Task, stats []api.NodeStats,
+) (found []Problem) {
+	for _, n := range stats {
+		runsThere := func(t *swarm.Task) bool { return t.NodeID == n.ID && t.Status.State == swarm.TaskStateRunning }
+		i := slices.IndexFunc(services, func(s swarm.Service) bool {
+			return CutsShort(n, &s.Spec.TaskTemplate) && slices.ContainsFunc(tasks[s.ID], runsThere)
+		})
+		if i < 0 {
+			continue
+		}
+
+		p := nodeWarning(nodes, n.ID, "grace")
+		p.Text = fmt.Sprintf("kills its tasks %s after its machine begins to shut down, but service %s has a "+
+			"stop_grace_period of %s", time.Duration(n.StopSeconds)*time.Second, services[i].Spec.Name,
+			state.StopGrace(&services[i].Spec.TaskTemplate))
+		p.Command = "meshswarm doctor " + n.ID
+		found = append(found, p)
+	}
+	return found
+}
+
+// rebootProblems finds the nodes that `node reboot` has drained. One that was killed leaves its node so.
+func rebootProblems(nodes []swarm.Node) (found []Problem) {
+	for _, n := range nodes {
+		if state.IsDrainedForReboot(&n.Spec) {
+			p := nodeWarning(nodes, n.ID, "reboot")
+			p.Severity, p.Text = Info, "is drained for a reboot: if that command has ended, run it again"
+			p.Command = "meshswarm node reboot " + n.ID
+			found = append(found, p)
+		}
 	}
 	return found
 }

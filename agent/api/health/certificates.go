@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // KindSite is the kind of problems with sites. For a host's certificate or DNS records, ID and Name are the host's
@@ -32,6 +33,10 @@ func certificateProblems(sites []api.Site, now time.Time) (found []Problem) {
 			p.Text = "has a certificate that expired at " + end
 		default:
 			p.Severity, p.Text = Warning, "has a certificate that expires at "+end
+		}
+		if s.ForTasks {
+			p.ID = state.CertificateKey(s.Host, s.ForTasks)
+			p.Text = strings.Replace(p.Text, "certificate", "certificate for tasks", 1)
 		}
 		p.Text = because(p.Text, s.Problem)
 		if !s.Retry.IsZero() {

@@ -124,6 +124,8 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, bootProblems(nodes, stats.Nodes)...)
 	found = append(found, logProblems(nodes, stats.Nodes)...)
 	found = append(found, shutdownProblems(nodes, stats)...)
+	found = append(found, graceProblems(nodes, services, byService, stats.Nodes)...)
+	found = append(found, rebootProblems(nodes)...)
 	found = append(found, damageProblems(nodes)...)
 	found = append(found, lossProblems(stats.LostChanges)...)
 	found = append(found, sleepProblems(services, stats.Sleepers)...)

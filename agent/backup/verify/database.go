@@ -189,6 +189,19 @@ func (r *run) describe(s *state.VolumeSet, service *state.Service, slot int) Dat
 	return d
 }
 
+// addDriversSecret adds a secret that has a driver. A backup has its content only if it is a certificate.
+func (r *run) addDriversSecret(d *Database, secret *state.Secret) {
+	domain, isCertificate := state.CertificateDomain(&secret.Spec)
+	switch c := r.saved.TaskCertificate(domain); {
+	case !isCertificate:
+		d.verdict.Declined = fmt.Sprintf("its secret %s comes from a plugin", secret.Spec.Name)
+	case c == nil || c.Chain == nil:
+		d.verdict.Declined = "it had no certificate for " + domain + " yet"
+	default:
+		d.Contents[secret.ID] = Content{Data: c.TaskFile()}
+	}
+}
+
 // addContents takes the secrets and configs from the backup.
 func (r *run) addContents(d *Database) {
 	for _, ref := range d.spec().Secrets {
@@ -196,7 +209,7 @@ func (r *run) addContents(d *Database) {
 		case secret == nil:
 			d.verdict.Failure = "the backup lacks its secret " + ref.SecretName
 		case secret.Spec.Driver != nil:
-			d.verdict.Declined = fmt.Sprintf("its secret %s comes from a plugin", ref.SecretName)
+			r.addDriversSecret(d, secret)
 		default:
 			d.Contents[ref.SecretID] = Content{secret.Spec.Data, secret.Spec.Templating != nil}
 		}

@@ -30,13 +30,17 @@ func (r request) createOneOff() (any, error) {
 	id := state.NewID()
 	err := change(r.Backend, FindService, r.object, func(v state.View, s *state.Service) ([]state.Op, error) {
 		// Otherwise it would be a second server beside the service's tasks.
-		if len(spec.Command)+len(spec.Entrypoint) == 0 && s.Spec.Labels[state.LabelTemporary] == "" {
+		needsCommand := s.Spec.Labels[state.LabelTemporary] == "" && spec.Beside == ""
+		if needsCommand && len(spec.Command)+len(spec.Entrypoint) == 0 {
 			return nil, apierr.Invalid("a one-off command needs a command line")
 		}
 		if err := checkOneOffLimit(v, s); err != nil {
 			return nil, err
 		}
-		rev := s.OneOffRevision(v, spec.Hook)
+		rev, beside, err := r.oneOffRevision(v, s, spec)
+		if err != nil {
+			return nil, err
+		}
 		rev.Spec.ContainerSpec.TTY, rev.Spec.ContainerSpec.OpenStdin = spec.TTY, true
 		rev.Spec.LogDriver = oneOffLogDriver(v, rev.Spec.LogDriver)
 		whole := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: s.Spec.Name}, TaskTemplate: rev.Spec}
@@ -46,6 +50,9 @@ func (r request) createOneOff() (any, error) {
 		t := r.newOneOff(id, s, rev)
 		t.Slot = firstSlot(v, s)
 		t.Timeout = cmp.Or(spec.Timeout, t.Timeout)
+		if beside != nil {
+			t.Beside, t.Slot, t.NodeID = beside.ID, beside.Slot, beside.NodeID
+		}
 		return []state.Op{{Action: state.Create, Object: rev}, {Action: state.Create, Object: t}}, nil
 	})
 	return api.OneOff{TaskID: id}, err

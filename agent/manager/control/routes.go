@@ -50,6 +50,7 @@ func (b *Backend) Handlers() map[*api.Route]httputils.APIFunc {
 		api.RouteCreateWebhook:  b.handler(http.StatusCreated, request.createWebhook),
 		api.RouteTestWebhook:    b.handler(http.StatusNoContent, request.testWebhook),
 		api.RouteRemoveWebhook:  b.handler(http.StatusNoContent, request.removeWebhook),
+		api.RouteNodePinned:     b.handler(http.StatusOK, request.pinnedTasks),
 		api.RouteExplain:        b.handler(http.StatusOK, request.explainService),
 		api.RouteEgress:         b.handler(http.StatusOK, request.serviceEgress),
 		api.RouteRebalance:      b.handler(http.StatusOK, request.rebalance),

@@ -180,7 +180,7 @@ func (r request) visibleSites() ([]api.Site, error) {
 	if err != nil {
 		return nil, err
 	}
-	return OwnSites(r.view, ListSites(whole, r.Now())), nil
+	return OwnSites(r.view, append(ListSites(whole, r.Now()), ListTaskCertificates(whole, r.Now())...)), nil
 }
 
 // OwnSites returns those of the sites whose services are in a view.
@@ -221,4 +221,29 @@ func admitDeployer(
 		return nil, nil, apierr.Conflict("%w", err)
 	}
 	return owners, warnings, nil
+}
+
+// SetFilter reports whether a user may read the snapshots that a set has of some volumes.
+type SetFilter func(set *state.VolumeSet, volumes []string) bool
+
+// MayReadSet returns the user's SetFilter. A deployer may read the volumes that belong to its stacks, while only its
+// services use their set. v is the whole swarm.
+func (b *Backend) MayReadSet(v state.View) SetFilter {
+	if b.scope == nil {
+		return func(*state.VolumeSet, []string) bool { return true }
+	}
+
+	checker := scope.NewChecker(v, b.scope, b.engineVolumes)
+	return func(set *state.VolumeSet, volumes []string) bool {
+		var stack string
+		for _, user := range set.Users {
+			s := v.ServiceByName(user.Service)
+			if s == nil || !b.scope.HasStack(s.Spec.Labels[state.LabelStack]) {
+				return false
+			}
+			stack = s.Spec.Labels[state.LabelStack]
+		}
+		isForeign := func(volume string) bool { return !checker.OwnsVolume(volume, stack) }
+		return stack != "" && len(set.Paths) == 0 && !slices.ContainsFunc(volumes, isForeign)
+	}
 }

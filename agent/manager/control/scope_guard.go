@@ -39,6 +39,11 @@ func (b *Backend) guard(v state.View, ops []state.Op) ([]state.Op, error) {
 				op.Object.Kind(), strings.Join(b.scope.Stacks, ", "))
 		}
 		denials = append(denials, g.denials(op)...)
+		if rev, isRevision := op.Object.(*state.Revision); isRevision {
+			if spec := oneOffSpec(v, rev, ops); spec != nil {
+				denials = append(denials, g.serviceDenials(spec)...)
+			}
+		}
 	}
 	if len(denials) == 0 {
 		denials = g.registryDenials(ops)

@@ -87,6 +87,10 @@ func (g opGuard) registryDenials(ops []state.Op) (denials []api.Denial) {
 		switch o := op.Object.(type) {
 		case *state.Secret:
 			add(state.KindSecret, o.Spec.Annotations, "", imagesOfSecret(&o.Spec))
+		case *state.Revision:
+			if spec := oneOffSpec(g.v, o, ops); spec != nil {
+				add(state.KindService, spec.Annotations, "", imagesOfService(spec))
+			}
 		case *state.Service:
 			addService(&o.Spec, g.registries.login, o.RegistryAuth)
 		case *state.Deploy:

@@ -48,6 +48,14 @@ func (r request) explainService() (any, error) {
 	return sched.Explain(r.view, svc.ID, r.Now())
 }
 
+func (r request) pinnedTasks() (any, error) {
+	n, err := FindNode(r.view, r.object)
+	if err != nil {
+		return nil, err
+	}
+	return append([]string{}, sched.Pinned(r.view, n.ID, r.Now())...), nil
+}
+
 // rebalance requests the fewest moves that spread a service evenly, by the rules of its updates.
 func (r request) rebalance() (any, error) {
 	var moves []state.Move

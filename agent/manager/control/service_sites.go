@@ -172,7 +172,8 @@ func webPorts(v state.View, settings state.WebSettings, except string) map[uint1
 	ports := map[uint16]*state.Service{}
 	for _, s := range v.Services() {
 		if s.ID != except && len(ports) < 2 {
-			for _, port := range settings.Ports(claimedSites(s)) {
+			web := state.AssignedWeb{Sites: claimedSites(s), Settings: settings, Challenges: v.NeedsChallenges(s)}
+			for _, port := range web.Ports() {
 				ports[port] = s
 			}
 		}
@@ -189,7 +190,12 @@ func checkNotWebPorts(v state.View, serviceID string, ports []swarm.PortConfig) 
 		if state.Protocol(p) != swarm.PortConfigProtocolTCP || !isWebPort {
 			continue
 		}
-		if s := webPorts(v, settings, serviceID)[port]; s != nil {
+		switch s := webPorts(v, settings, serviceID)[port]; {
+		case s == nil:
+		case len(claimedSites(s)) == 0:
+			return apierr.Invalid("port '%d' is where the CA validates the certificate of service '%w': publish "+
+				"another port, or %s", port, takenBy(s), validateByDNS)
+		default:
 			return apierr.Invalid("port '%d' is already in use by the swarm's sites, such as those of service '%w': "+
 				"give the service a site with --web, or publish another port", port, takenBy(s))
 		}

@@ -152,7 +152,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 		return err
 	}
 	_, dryRun := b.Node.(trialNode)
-	if err := checkSites(v, s, dryRun); err != nil {
+	if err := cmp.Or(checkSites(v, s, dryRun), checkChallengePorts(v, s)); err != nil {
 		return err
 	}
 	s.AllowsByPool = b.allowsByPool(v, s, old)

@@ -1,11 +1,14 @@
 package control
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 )
@@ -80,6 +83,9 @@ func (v *taskView) deployService(s *state.Service) *deploy.Service {
 		Reasons: s.Reasons, Login: s.RegistryAuth, PreviousLogin: s.PreviousRegistryAuth,
 	}
 	out.UpdateStatus = shownUpdate(v.View, s)
+	for _, domain := range v.CertificateDomains(s) {
+		out.NoCertificate = cmp.Or(out.NoCertificate, cert.WhyNoneForTasks(v.View, domain, time.Now()))
+	}
 	name := func(id string) string { return v.network(id).Spec.Name }
 	out.Spec = deploy.NameNetworks(out.Spec, name)
 	if out.PreviousSpec != nil {

@@ -137,7 +137,12 @@ func (r request) siteAuthority() (any, error) {
 
 func (r request) retryCertificate() (any, error) {
 	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		c := cert.Of(v, strings.ToLower(r.object), r.Now())
+		host := strings.ToLower(r.object)
+		c := cert.Of(v, host, r.Now())
+		if ofTasks := v.TaskCertificate(host); !isFailing(c) && ofTasks != nil && ofTasks.Unused.IsZero() {
+			c = ofTasks
+		}
+
 		switch {
 		case c == nil || !c.Unused.IsZero():
 			return nil, apierr.NotFound("no site with HTTPS has the host name %q: see `meshswarm web ls`", r.object)
@@ -149,11 +154,14 @@ func (r request) retryCertificate() (any, error) {
 			return nil, apierr.Conflict("the CA has asked for no attempt before %s",
 				c.Failure.NotBefore.UTC().Format(time.RFC3339))
 		}
-		c = v.Certificate(c.Host).Clone()
+		c = v.Certificate(c.Key()).Clone()
 		c.Failure.RetryAt = r.Now()
 		return []state.Op{updateOp(c)}, nil
 	})
 }
+
+// isFailing reports whether a certificate, which may be nil, is in use and its last attempt has failed.
+func isFailing(c *state.Certificate) bool { return c != nil && c.Unused.IsZero() && c.Failure != nil }
 
 // checkACME refuses changed settings for ACME that cannot work.
 func checkACME(v state.View, labels map[string]string) error {

@@ -10,10 +10,12 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -32,13 +34,12 @@ type ContentRequest struct {
 // Content is the content of a secret or config.
 type Content struct {
 	Data []byte
-	// Template: Data has placeholders, which the node replaces for the task.
-	Template bool
+	Form state.ContentForm
 }
 
 // ServeContent is the handler of POST /v1/content. A node may fetch only what its running or starting tasks need. The
-// answer is one byte (1 for a template, otherwise 0) followed by the content, which is written straight from the store
-// without a copy.
+// answer is the content's form in one byte, followed by the content, which is written straight from the store without a
+// copy.
 func (d *Dispatcher) ServeContent(w http.ResponseWriter, r *http.Request) {
 	if _, err := d.current(); err != nil {
 		rpc.WriteError(w, err)
@@ -68,11 +69,7 @@ func (d *Dispatcher) ServeContent(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.Itoa(1+len(content.Data)))
-	head := []byte{0}
-	if content.Template {
-		head[0] = 1
-	}
-	if _, err := w.Write(head); err == nil {
+	if _, err := w.Write([]byte{byte(content.Form)}); err == nil {
 		_, _ = w.Write(content.Data)
 	}
 }
@@ -98,12 +95,12 @@ func granted(v state.View, node string, req ContentRequest) (Content, error) {
 	case spec == nil:
 	case req.Kind == state.KindSecret && refersToSecret(spec, req.ID):
 		if s := v.Secret(req.ID); s != nil {
-			return Content{Data: s.Spec.Data, Template: s.Spec.Templating != nil}, nil
+			return Content{Data: s.Spec.Data, Form: state.FormOf(s.Spec.Templating)}, nil
 		}
 		return Content{}, rpc.ErrNotFound.With("the secret was removed")
 	case req.Kind == state.KindConfig && refersToConfig(spec, req.ID):
 		if c := v.Config(req.ID); c != nil {
-			return Content{Data: c.Spec.Data, Template: c.Spec.Templating != nil}, nil
+			return Content{Data: c.Spec.Data, Form: state.FormOf(c.Spec.Templating)}, nil
 		}
 		return Content{}, rpc.ErrNotFound.With("the config was removed")
 	}
@@ -149,7 +146,7 @@ func (c *Client) Content(ctx context.Context, req ContentRequest) (Content, erro
 	if err != nil {
 		return Content{}, err
 	}
-	return Content{Data: data[1:], Template: data[0] == 1}, nil
+	return Content{Data: data[1:], Form: state.ContentForm(data[0])}, nil
 }
 
 // SecretDriver returns the value of a secret that has a driver, for one task. The value goes to that task's node and is
@@ -162,6 +159,15 @@ func (d *Dispatcher) callSecretDriver(ctx context.Context, v state.View, req Con
 	if req.Kind != state.KindSecret || s == nil || s.Spec.Driver == nil {
 		return nil
 	}
+	if domain, isCertificate := state.CertificateDomain(&s.Spec); isCertificate {
+		file, err := cert.ForTask(v, domain, time.Now())
+		if err != nil {
+			return rpc.Unavailable(err)
+		}
+		*c = Content{Data: file, Form: state.CertificateContent}
+		return nil
+	}
+
 	err := errors.New("this manager has no secret drivers")
 	if d.cfg.SecretDriver != nil {
 		c.Data, err = d.cfg.SecretDriver(ctx, v, s, v.Task(req.TaskID))

@@ -41,10 +41,12 @@ func TestContent(t *testing.T) {
 	get := func(task string, kind state.Kind, id string) (Content, error) {
 		return n.client.Content(t.Context(), ContentRequest{TaskID: task, Kind: kind, ID: id})
 	}
-	if c, err := get("t1", state.KindSecret, "s1"); err != nil || string(c.Data) != "hunter2" || !c.Template {
-		t.Errorf("secret: %q %t, %v", c.Data, c.Template, err)
+	c, err := get("t1", state.KindSecret, "s1")
+	if err != nil || string(c.Data) != "hunter2" || c.Form != state.TemplateContent {
+		t.Errorf("secret: %q %d, %v", c.Data, c.Form, err)
 	}
-	if c, err := get("t1", state.KindConfig, "c1"); err != nil || string(c.Data) != big || c.Template {
+	c, err = get("t1", state.KindConfig, "c1")
+	if err != nil || string(c.Data) != big || c.Form != state.PlainContent {
 		t.Errorf("config: %d bytes, %v", len(c.Data), err)
 	}
 	for _, tt := range []struct {

@@ -2,6 +2,8 @@ package validate
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"math"
 	"regexp"
 	"slices"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // This file has what secrets and configs have in common: they are named content that services refer to.
@@ -28,6 +31,12 @@ func Secret(s swarm.SecretSpec) error {
 	} else if s.Driver == nil {
 		return validateContent("secret", s.Name, s.Data, state.MaxSecret, s.Templating)
 	}
+	if domain, isCertificate := state.CertificateDomain(&s); isCertificate {
+		if err := certificate(s, domain); err != nil {
+			return apierr.Invalid("secret %s: %w", s.Name, err)
+		}
+	}
+
 	switch {
 	case s.Driver.Name == "":
 		return apierr.Invalid("secret driver must have a name")
@@ -36,6 +45,22 @@ func Secret(s swarm.SecretSpec) error {
 			s.Driver.Name)
 	}
 	return validateContent("secret", s.Name, []byte("the driver's"), state.MaxSecret, s.Templating)
+}
+
+// certificate checks a secret that holds a certificate for tasks.
+func certificate(s swarm.SecretSpec, domain string) error {
+	host, err := sitespec.ParseCertificateDomain(domain)
+	switch {
+	case err != nil:
+		return err
+	case host != domain:
+		return fmt.Errorf("write its domain as %s", host)
+	case len(s.Data) > 0:
+		return errors.New("it holds a certificate, which the swarm renews by itself")
+	case s.Templating != nil, len(s.Driver.Options) > 0:
+		return errors.New("it holds a certificate, and so takes no template driver and no options")
+	}
+	return nil
 }
 
 // Config checks a new config.

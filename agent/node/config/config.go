@@ -169,7 +169,7 @@ type Config struct {
 	ShuttingDown func(context.Context) (bool, error)
 	// ShutdownRisk returns why the node could not stop in order at a shutdown, "unordered" or "hasty", or "" if it
 	// could. The node reports that to the managers. It must not block, and may be nil.
-	ShutdownRisk func() string
+	ShutdownRisk func() (risk string, stopTime time.Duration)
 }
 
 // Info is what the user is told when the node is up.

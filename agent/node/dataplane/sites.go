@@ -15,7 +15,6 @@ import (
 
 // addSites adds the web ports to the tables, if there are sites, and the places where this node's tasks serve them.
 func (v view) addSites(t *netstack.Tables, server *site.Server) {
-	var open []uint16
 	t.SiteHosts, t.SitePorts = map[string]bool{}, map[uint16]func(net.Conn){}
 	for _, s := range v.Services {
 		if s.Web == nil {
@@ -24,8 +23,11 @@ func (v view) addSites(t *netstack.Tables, server *site.Server) {
 		for _, route := range s.Web.Sites {
 			t.SiteHosts[route.Host] = true
 		}
-		for _, port := range s.Web.Settings.Ports(s.Web.Sites) {
-			if slices.Contains(open, port) {
+		for _, port := range s.Web.Ports() {
+			isTaken := slices.ContainsFunc(t.Ports, func(p netstack.Port) bool {
+				return p.Protocol == "tcp" && p.Port == port
+			})
+			if isTaken {
 				continue
 			}
 			serve, usual := server.AcceptHTTP, uint16(80)
@@ -36,7 +38,6 @@ func (v view) addSites(t *netstack.Tables, server *site.Server) {
 			if t.SitePorts[usual] == nil { // for URLs that are meant for a router in front
 				t.SitePorts[usual] = serve
 			}
-			open = append(open, port)
 			t.Ports = append(t.Ports, netstack.Port{Protocol: "tcp", Port: port, Serve: serve})
 		}
 	}

@@ -227,11 +227,7 @@ func (l *Leaver) running() (names []string, grace time.Duration) {
 			continue
 		}
 		names = append(names, t.Task.Name())
-		own := state.DefaultStopGrace
-		if c := t.Spec.ContainerSpec; c != nil && c.StopGracePeriod != nil {
-			own = *c.StopGracePeriod
-		}
-		grace = max(grace, own)
+		grace = max(grace, state.StopGrace(&t.Spec))
 	}
 	slices.Sort(names)
 	return names, grace

@@ -23,7 +23,7 @@ func (s *snapshot) writeCertificates(w io.Writer) {
 	byHost := map[string]*state.Certificate{}
 	for _, c := range s.view.Certificates() {
 		if c.Unused.IsZero() {
-			byHost[c.Host] = c
+			byHost[c.Key()] = c
 		}
 	}
 	for _, site := range control.ListSites(s.view, time.Now()) {
@@ -43,10 +43,11 @@ func (s *snapshot) writeCertificates(w io.Writer) {
 // certificate count as that wildcard.
 func (c *Collector) troubledSites() (troubled []api.Site) {
 	seen := map[string]bool{}
-	for _, s := range control.ListSites(c.cfg.Store.View(), time.Now()) {
+	v, now := c.cfg.Store.View(), time.Now()
+	for _, s := range append(control.ListSites(v, now), control.ListTaskCertificates(v, now)...) {
 		s.Host = cmp.Or(s.Wildcard, s.Host)
-		if s.State != api.SiteReady && !seen[s.Host] {
-			troubled, seen[s.Host] = append(troubled, s), true
+		if key := state.CertificateKey(s.Host, s.ForTasks); s.State != api.SiteReady && !seen[key] {
+			troubled, seen[key] = append(troubled, s), true
 		} else if s.AuthProblem != "" {
 			s.State = api.SiteReady // another site of the host has the certificate's problem
 			troubled = append(troubled, s)

@@ -51,7 +51,8 @@ type Report struct {
 	LogsNotKept string `json:"LogsNotKept,omitempty"`
 	// NoBoot is as in api.NodeStats.
 	NoBoot bool `json:"NoBoot,omitempty"`
-	// ShutdownRisk is as in api.NodeStats.
+	// ShutdownRisk and StopSeconds are as in api.NodeStats.
+	StopSeconds   float64           `json:"StopSeconds,omitempty"`
 	ShutdownRisk  string            `json:"ShutdownRisk,omitempty"`
 	Disks         []api.Disk        `json:"Disks,omitempty"`
 	TrafficBudget api.TrafficBudget `json:"TrafficBudget,omitzero"`

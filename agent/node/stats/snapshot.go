@@ -136,6 +136,7 @@ func (n *node) stats(id string, lastRTT float64) api.NodeStats {
 	if r.LogsNotKept == api.LogsDiskFull || r.LogsNotKept == api.LogsWriteFailed {
 		stats.LogsNotKept = r.LogsNotKept
 	}
+	stats.StopSeconds = max(r.StopSeconds, 0)
 	if r.ShutdownRisk == api.ShutdownUnordered || r.ShutdownRisk == api.ShutdownHasty {
 		stats.ShutdownRisk = r.ShutdownRisk
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -14,8 +15,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -55,7 +56,7 @@ func authorityAt(a *state.SiteAuthority, swarmID string, now time.Time) (*state.
 		IsCA:                        true,
 		MaxPathLenZero:              true,
 		PermittedDNSDomainsCritical: true,
-		PermittedDNSDomains:         dnszone.PrivateDomains,
+		PermittedDNSDomains:         sitespec.PrivateDomains,
 		PermittedEmailAddresses:     []string{"invalid"}, // not every client heeds the key usage of a root
 		ExcludedIPRanges: []*net.IPNet{
 			{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)},
@@ -69,19 +70,19 @@ func authorityAt(a *state.SiteAuthority, swarmID string, now time.Time) (*state.
 	return &state.SiteAuthority{Cert: encodeChain(der), Key: a.Key}, nil
 }
 
-// sign makes a key and a certificate for a host, in PEM.
-func sign(a *state.SiteAuthority, host string, now time.Time) (chain, keyPEM []byte, err error) {
+// sign makes the next key and chain of a certificate, in PEM.
+func sign(a *state.SiteAuthority, c *state.Certificate, now time.Time) (chain, keyPEM []byte, err error) {
 	ca, err := tls.X509KeyPair(a.Cert, a.Key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the authority for sites: %w", err)
 	}
-	key, keyPEM, err := newKey()
+	key, keyPEM, err := newKeyFor(c.ForTasks)
 	if err != nil {
 		return nil, nil, err
 	}
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		Subject:               pkix.Name{Organization: []string{"meshswarm site"}},
-		DNSNames:              []string{host},
+		DNSNames:              []string{c.Host},
 		NotBefore:             now.Add(-backdate),
 		NotAfter:              now.Add(siteLifetime),
 		KeyUsage:              x509.KeyUsageDigitalSignature,
@@ -89,9 +90,23 @@ func sign(a *state.SiteAuthority, host string, now time.Time) (chain, keyPEM []b
 		BasicConstraintsValid: true,
 	}, ca.Leaf, key.Public(), ca.PrivateKey)
 	if err != nil {
-		return nil, nil, fmt.Errorf("sign the certificate of %s: %w", host, err)
+		return nil, nil, fmt.Errorf("sign the certificate of %s: %w", c.Host, err)
 	}
 	return encodeChain(der), keyPEM, nil
+}
+
+// newKeyFor makes a key for sites, or for tasks. Those get RSA, which some mail servers still require of their peers.
+func newKeyFor(tasks bool) (key crypto.Signer, text []byte, err error) {
+	if !tasks {
+		return newKey()
+	}
+
+	key, err = rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		return nil, nil, err
+	}
+	text, err = encodeKey(key)
+	return key, text, err
 }
 
 func newKey() (key crypto.Signer, text []byte, err error) {

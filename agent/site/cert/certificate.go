@@ -53,9 +53,13 @@ func install(c *state.Certificate, source string, chain, key []byte, now time.Ti
 	if source == state.SourceSecret {
 		left = min(ownWarning, leaf.NotAfter.Sub(leaf.NotBefore)/3)
 	}
+	var renewed time.Time
+	if c.ForTasks && c.Chain != nil {
+		renewed = now
+	}
 	*c = state.Certificate{
-		Host: c.Host, Header: c.Header, Challenge: c.Challenge, Record: c.Record,
-		Chain: chain, PrivateKey: key, Source: source,
+		Host: c.Host, ForTasks: c.ForTasks, Header: c.Header, Challenge: c.Challenge, Record: c.Record,
+		Chain: chain, PrivateKey: key, Source: source, Renewed: renewed,
 		Issuer:   reason.Clip(cmp.Or(strings.Join(leaf.Issuer.Organization, " "), leaf.Issuer.CommonName), 100),
 		NotAfter: leaf.NotAfter, RenewAt: leaf.NotAfter.Add(-left),
 	}

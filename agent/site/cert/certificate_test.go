@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
@@ -16,8 +17,8 @@ func TestCheckOwn(t *testing.T) {
 	t.Parallel()
 	s := newSwarm(t)
 	a, _ := authorityAt(nil, "other", time.Now())
-	chain, key, _ := sign(a, "shop.test", time.Now())
-	_, otherKey, _ := sign(a, "shop.test", time.Now())
+	chain, key, _ := sign(a, &state.Certificate{Host: "shop.test"}, time.Now())
+	_, otherKey, _ := sign(a, &state.Certificate{Host: "shop.test"}, time.Now())
 	saved := func(b []byte) []byte { return []byte("\ufeff" + strings.ReplaceAll(string(b), "\n", "\r\n")) }
 	s.secret("joined", saved(chain), saved(key))
 	inUTF16 := func(b []byte) []byte { return append(bytes.Join(bytes.Split(b, nil), []byte{0}), 0) }

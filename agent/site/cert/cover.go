@@ -4,7 +4,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
@@ -19,7 +18,7 @@ func wildcardOf(v state.View, host string) string {
 	if !ok || first == "*" {
 		return ""
 	}
-	if dnszone.IsPrivate(host) {
+	if sitespec.IsPrivate(host) {
 		return ""
 	}
 	return "*." + rest
@@ -55,7 +54,7 @@ func addWildcardsInUse(v state.View, hosts map[string]sitespec.Site, now time.Ti
 func (s step) covered(c *state.Certificate) bool {
 	fromCA := s.wildcard.Host != "" && s.wildcard.Cert == "" && s.settings.dns != ""
 	underWay := c.Order != nil && c.Failure == nil
-	if !fromCA || underWay || isFresh(c, s.settings, s.now) {
+	if !fromCA || c.ForTasks || underWay || isFresh(c, s.settings, s.now) {
 		return false
 	}
 	w := s.view.Certificate(s.wildcard.Host)

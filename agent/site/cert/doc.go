@@ -8,6 +8,9 @@
 //
 // A host that a wildcard's certificate from the ACME server covers has none of its own (cover.go).
 //
+// A domain for which tasks get a certificate (state.CertificateDriver) has a second one, with its own key. It is
+// ordered like the others, and reaches only those tasks, as the content of a secret (tasks.go).
+//
 // step.go decides what comes next for a host. Each step of an order is stored before the next one, so a new leader
 // continues the same order. Nothing is ever ordered in a handshake. An ACME certificate is kept for a month after its
 // site is removed, because CAs limit duplicates. The pauses after failures are stored, too, and outlive a leader and a

@@ -79,10 +79,10 @@ func offerOf(v state.View, hosts map[string]sitespec.Site) *offer {
 	// The latest changes first: if there are too many challenges, those of idle orders are left out.
 	slices.SortStableFunc(all, func(a, b *state.Certificate) int { return cmp.Compare(b.Modified, a.Modified) })
 	for _, c := range all {
-		if _, used := hosts[c.Host]; !used {
+		if _, used := hosts[c.Key()]; !used {
 			continue
 		}
-		if len(c.Chain) > 0 {
+		if len(c.Chain) > 0 && !c.ForTasks {
 			o.pairs[c.Host] = pair{c.Chain, c.PrivateKey, crc64.Checksum(c.Chain, crc64.MakeTable(crc64.ECMA))}
 		}
 		isWaiting := c.Order != nil || c.Failure != nil

@@ -25,7 +25,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/secrets/sealedfile"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // KeysFile is the sealed file in the data directory that has the keyring.
@@ -256,10 +255,10 @@ func (k *Keyring) Token(host, token string) (answer string, ok bool) {
 	return answer, true
 }
 
-// ServesHTTPS reports whether assignments have a site that needs a certificate.
+// ServesHTTPS reports whether assignments need the port for HTTPS, for a site or for challenges.
 func ServesHTTPS(a state.Assignments) bool {
 	for _, s := range a.Services {
-		if s.Web != nil && slices.ContainsFunc(s.Web.Sites, func(site sitespec.Site) bool { return !site.HTTP }) {
+		if s.Web != nil && slices.Contains(s.Web.Ports(), s.Web.Settings.HTTPSPort) {
 			return true
 		}
 	}

@@ -15,10 +15,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/secrets/sealedfile"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 func poolOf(a *state.SiteAuthority) *x509.CertPool {
@@ -51,7 +51,7 @@ func TestAuthorityIsLimited(t *testing.T) {
 		}
 		leaf, _ := x509.ParseCertificate(der)
 		o := x509.VerifyOptions{DNSName: name, Roots: poolOf(a), CurrentTime: now}
-		if _, err = leaf.Verify(o); (err == nil) != want || dnszone.IsPrivate(name) != want {
+		if _, err = leaf.Verify(o); (err == nil) != want || sitespec.IsPrivate(name) != want {
 			t.Errorf("%s: %v, want valid: %v", name, err, want)
 		}
 		o.KeyUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageCodeSigning}
@@ -69,7 +69,7 @@ func TestAuthorityOutlastsItsCertificates(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, then := newSwarm(t), time.Now().Add(-age)
 			old, c := must(authorityAt(nil, "swarm", then)), &state.Certificate{Host: "shop.test"}
-			chain, key, _ := sign(old, c.Host, then)
+			chain, key, _ := sign(old, &state.Certificate{Host: c.Host}, then)
 			must(install(c, state.SourceSwarm, chain, key, then))
 			s.stop()
 			edit(s, state.View.Cluster, func(c *state.Cluster) { c.SiteAuthority = old })
@@ -186,7 +186,7 @@ func TestOwnCertificate(t *testing.T) {
 	s := newSwarm(t)
 	k := s.addNode("manager", swarm.NodeRoleManager)
 	a, _ := authorityAt(nil, "other", time.Now())
-	chain, key, _ := sign(a, "shop.test", time.Now())
+	chain, key, _ := sign(a, &state.Certificate{Host: "shop.test"}, time.Now())
 	s.secret("both", key, chain)
 	s.deploy("shop.test/api:80 shop.test:80,cert=both")
 	first := s.await("shop.test", issued)
@@ -195,9 +195,9 @@ func TestOwnCertificate(t *testing.T) {
 		t.Error("the key is in the chain")
 	}
 
-	otherChain, otherKey, _ := sign(a, "other.test", time.Now())
-	oldChain, oldKey, _ := sign(a, "shop.test", time.Now().Add(-2*siteLifetime))
-	nextChain, nextKey, _ := sign(a, "shop.test", time.Now().Add(day))
+	otherChain, otherKey, _ := sign(a, &state.Certificate{Host: "other.test"}, time.Now())
+	oldChain, oldKey, _ := sign(a, &state.Certificate{Host: "shop.test"}, time.Now().Add(-2*siteLifetime))
+	nextChain, nextKey, _ := sign(a, &state.Certificate{Host: "shop.test"}, time.Now().Add(day))
 	for want, data := range map[string][][]byte{
 		"it is not for shop.test, but for other.test": {otherChain, otherKey},
 		"private key does not match":                  {chain, otherKey},
@@ -211,7 +211,7 @@ func TestOwnCertificate(t *testing.T) {
 		}), poolOf(a))
 	}
 
-	chain, key, _ = sign(a, "shop.test", time.Now())
+	chain, key, _ = sign(a, &state.Certificate{Host: "shop.test"}, time.Now())
 	s.secret("chain", chain)
 	s.secret("key", key)
 	s.deploy("shop.test:80,cert=chain,key=key")

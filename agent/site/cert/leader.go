@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
@@ -123,7 +124,8 @@ func matters(c state.Change) bool {
 	return slices.ContainsFunc([]state.Object{c.Old, c.New}, func(o state.Object) bool {
 		switch o := o.(type) {
 		case *state.Service:
-			return o.Spec.Labels[state.LabelWeb] != ""
+			secrets := pointer.Value(o.Spec.TaskTemplate.ContainerSpec).Secrets
+			return o.Spec.Labels[state.LabelWeb] != "" || len(secrets) > 0
 		case *state.Certificate, *state.Cluster, *state.Secret, *state.Node:
 			return true
 		}
@@ -142,8 +144,8 @@ type term struct {
 	settings settings
 	zones    zones
 	turns    turns
-	// busy holds the hosts for which a goroutine is working, with the function that cancels it. The goroutine sends its
-	// host to done when it ends.
+	// busy holds the keys of the certificates for which a goroutine is working, with the function that cancels it. The
+	// goroutine sends its key to done when it ends.
 	busy map[string]context.CancelFunc
 	// cleaning marks the busy hosts whose goroutine only removes a TXT record, which needs no site.
 	cleaning map[string]bool
@@ -216,12 +218,21 @@ func hostsOf(v state.View) map[string]sitespec.Site {
 	return hosts
 }
 
+// addTaskHosts adds the domains for which tasks get certificates, under the keys of those certificates.
+func addTaskHosts(v state.View, hosts map[string]sitespec.Site) {
+	const forTasks = true
+	for domain := range v.CertificateUsers() {
+		hosts[state.CertificateKey(domain, forTasks)] = sitespec.Site{Host: domain}
+	}
+}
+
 // look is one pass over all hosts. It publishes the certificates to the nodes, decides each host's next step, and
 // stores the changes or starts an attempt. It returns when the next pass is due if nothing changes.
 func (t *term) look(ctx context.Context) (next time.Time) {
 	v, now := t.Store.View(), time.Now()
 	hosts := hostsOf(v)
 	addWildcardsInUse(v, hosts, now)
+	addTaskHosts(v, hosts)
 	t.publish(offerOf(v, hosts))
 	settings := settingsOf(v, t.Loopback)
 	closed := PortsClosed(v)
@@ -241,29 +252,30 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 	}
 	t.settings = settings
 	for _, c := range v.Certificates() {
-		if _, ok := hosts[c.Host]; !ok {
-			hosts[c.Host] = sitespec.Site{} // it has no site any more
+		if _, ok := hosts[c.Key()]; !ok {
+			hosts[c.Key()] = sitespec.Site{} // it has no site any more
 		}
 	}
 	next = now.Add(maxRest)
 	nodes := nodesByAddr(v)
 	var ops []state.Op
-	for _, host := range slices.Sorted(maps.Keys(hosts)) {
-		if t.busy[host] != nil {
+	for _, key := range slices.Sorted(maps.Keys(hosts)) {
+		host, forTasks := state.ParseCertificateKey(key)
+		if t.busy[key] != nil || t.busy[state.CertificateKey(host, !forTasks)] != nil {
 			continue
 		}
 		s := step{
-			view: v, settings: t.settings, now: now, closed: closed, nodes: nodes, host: host, site: hosts[host],
-			wildcard: hosts[wildcardOf(v, host)],
+			view: v, settings: t.settings, now: now, closed: closed, nodes: nodes, host: host, forTasks: forTasks,
+			site: hosts[key], wildcard: hosts[wildcardOf(v, host)],
 		}.decide()
 		switch {
 		case s.op != nil:
 			ops = append(ops, *s.op)
 		case s.ask && t.turns.tryTake():
-			t.start(ctx, host, (*attempt).run)
+			t.start(ctx, key, (*attempt).run)
 		case s.clean && t.turns.tryTake():
-			t.start(ctx, host, (*attempt).removeRecord)
-			t.cleaning[host] = true
+			t.start(ctx, key, (*attempt).removeRecord)
+			t.cleaning[key] = true
 		case !s.at.IsZero() && s.at.Before(next):
 			next = s.at
 		}
@@ -282,11 +294,14 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 	return now.Add(storePause)
 }
 
-// start runs work for a host in a goroutine, in a turn that the caller has taken.
-func (t *term) start(term context.Context, host string, work func(*attempt, context.Context) error) {
+// start runs work for a certificate in a goroutine, in a turn that the caller has taken.
+func (t *term) start(term context.Context, key string, work func(*attempt, context.Context) error) {
 	ctx, cancel := context.WithCancel(term)
-	t.busy[host] = cancel
-	a := &attempt{Leader: t.Leader, settings: t.settings, zones: t.zones, turns: t.turns, host: host}
+	t.busy[key] = cancel
+	host, forTasks := state.ParseCertificateKey(key)
+	a := &attempt{
+		Leader: t.Leader, settings: t.settings, zones: t.zones, turns: t.turns, host: host, forTasks: forTasks,
+	}
 	t.orders.Go(func() {
 		if err := work(a, ctx); err != nil && ctx.Err() == nil {
 			t.Logger.Warn("store a certificate", "host", host, "err", err)
@@ -294,7 +309,7 @@ func (t *term) start(term context.Context, host string, work func(*attempt, cont
 		}
 		t.turns.yield()
 		select {
-		case t.done <- host:
+		case t.done <- key:
 		case <-term.Done():
 		}
 	})

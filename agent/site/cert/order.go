@@ -36,6 +36,7 @@ type attempt struct {
 	zones    zones
 	turns    turns
 	host     string
+	forTasks bool
 
 	transport transport
 	client    *acme.Client
@@ -47,7 +48,9 @@ type attempt struct {
 	zoneErr error
 }
 
-func (a *attempt) certificate(v state.View) *state.Certificate { return v.Certificate(a.host) }
+func (a *attempt) certificate(v state.View) *state.Certificate {
+	return v.Certificate(state.CertificateKey(a.host, a.forTasks))
+}
 
 func (a *attempt) change(ctx context.Context, change func(*state.Certificate)) error {
 	return update(ctx, a.Leader, a.certificate, func(c *state.Certificate) error {
@@ -146,7 +149,7 @@ func (a *attempt) open(ctx context.Context) (order state.Order, err error) {
 		order.URL = a.lostOrder(ctx)
 	} else {
 		order.Account = a.account.Location
-		if _, order.Key, err = newKey(); err == nil {
+		if _, order.Key, err = newKeyFor(a.forTasks); err == nil {
 			err = a.change(ctx, store)
 		}
 	}
@@ -252,8 +255,9 @@ func (a *attempt) challenge(ctx context.Context, offered []acme.Challenge) error
 	return refusal("the CA refuses: it offers no challenge that the swarm can answer")
 }
 
-// challengeTypes returns the types in the order of preference. A name without a public address begins with DNS-01.
-// Others begin with HTTP-01, which changes nothing in their zone and waits for no name server.
+// challengeTypes returns the types in the order of preference. A name without a public address begins with DNS-01, and
+// so does one for tasks, for which no port may be open. Others begin with HTTP-01, which changes nothing in their zone
+// and waits for no name server.
 func (a *attempt) challengeTypes(ctx context.Context) []string {
 	const http, alpn, dns = acme.ChallengeTypeHTTP01, acme.ChallengeTypeTLSALPN01, acme.ChallengeTypeDNS01
 	c := a.certificate(a.Store.View())
@@ -266,7 +270,7 @@ func (a *attempt) challengeTypes(ctx context.Context) []string {
 		return []string{alpn, http, dns}
 	case c.Challenge == dns && watched(c): // it follows a failure of HTTP-01
 		return []string{dns, alpn, http}
-	case c.Challenge == dns, c.Challenge == "" && !a.hasPublicAddr(ctx):
+	case c.Challenge == dns, c.Challenge == "" && (a.forTasks || !a.hasPublicAddr(ctx)):
 		return []string{dns, http, alpn}
 	}
 	return []string{http, dns, alpn}

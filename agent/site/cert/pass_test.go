@@ -197,7 +197,7 @@ func TestLostHolder(t *testing.T) {
 func TestCertificateOfWildcard(t *testing.T) {
 	a, pairs := must(authorityAt(nil, "swarm", time.Now())), map[string]pair{}
 	for _, host := range []string{"*.shop.test", "own.shop.test"} {
-		chain, key, _ := sign(a, host, time.Now())
+		chain, key, _ := sign(a, &state.Certificate{Host: host}, time.Now())
 		pairs[host] = pair{Chain: chain, Key: key}
 	}
 	k := NewKeyring(newSwarm(t).keyringConfig("holder"))

@@ -53,7 +53,7 @@ func CheckWildcard(v state.View, s *state.Service, site sitespec.Site) error {
 		return fmt.Errorf("browsers accept no certificate for a wildcard with one label after it: use *.apps%s",
 			site.Host[1:])
 	}
-	if dnszone.IsPrivate(site.Host) || v.DNSProvider().Secret != "" {
+	if sitespec.IsPrivate(site.Host) || v.DNSProvider().Secret != "" {
 		return nil
 	}
 	sites := s.Sites()

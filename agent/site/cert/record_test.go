@@ -321,7 +321,7 @@ func TestWildcardsWithoutCredential(t *testing.T) {
 	t.Parallel()
 	s := newSwarm(t)
 	other, _ := authorityAt(nil, "other", time.Now())
-	chain, key, _ := sign(other, wildcard, time.Now())
+	chain, key, _ := sign(other, &state.Certificate{Host: wildcard}, time.Now())
 	s.secret("own", chain, key)
 	s.deploy("*.apps.internal:80 " + wildcard + ":80,cert=own *.old.alt:80")
 	s.await(wildcard, issued)

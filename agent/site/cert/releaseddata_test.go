@@ -39,7 +39,8 @@ func TestReleasedIssuers(t *testing.T) {
 			t.Errorf("the ACME account: %v", err)
 		}
 		trusted := leafOf(f.External(t).Read(t, "sites.pem"))
-		chain, _, err := sign(cluster.SiteAuthority, "wiki.internal", trusted.NotBefore.Add(siteLifetime))
+		wiki := &state.Certificate{Host: "wiki.internal"}
+		chain, _, err := sign(cluster.SiteAuthority, wiki, trusted.NotBefore.Add(siteLifetime))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/mholt/acmez/v3/acme"
 
-	"github.com/meshswarm/meshswarm/agent/site/dnszone"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/sitespec"
@@ -24,6 +23,7 @@ type step struct {
 	closed   bool                       // PortsClosed
 	nodes    map[netip.Addr]*state.Node // nodesByAddr
 	host     string
+	forTasks bool
 	site     sitespec.Site // the zero value if the host has none any more
 	wildcard sitespec.Site // the site that wildcardOf names, if it is in use
 }
@@ -44,8 +44,8 @@ func write(o state.Object) decision {
 }
 
 func (s step) decide() decision {
-	c := state.Certificate{Host: s.host} // a shallow copy: fields are replaced, never changed
-	if old := s.view.Certificate(s.host); old != nil {
+	c := state.Certificate{Host: s.host, ForTasks: s.forTasks} // a shallow copy: fields are replaced, never changed
+	if old := s.view.Certificate(c.Key()); old != nil {
 		c = *old
 	}
 	wantsOrder := s.site.Host != "" && s.site.Cert == ""
@@ -56,16 +56,26 @@ func (s step) decide() decision {
 	case s.site.Host == "":
 		return s.retire(&c)
 	case !c.Unused.IsZero():
-		c.Unused = time.Time{}
-		return write(&c)
+		return s.useAgain(&c)
 	case s.site.Cert != "":
 		return s.fromSecrets(&c)
-	case dnszone.IsPrivate(s.host):
+	case sitespec.IsPrivate(s.host):
 		return s.fromSwarm(&c)
 	case s.covered(&c):
 		return s.fromWildcard(&c)
 	}
 	return s.fromCA(&c)
+}
+
+// useAgain marks a certificate as used. A deploy whose tasks have got none has failed, and whoever repeats it has
+// probably removed the cause, so the pause ends as early as the CA's limits allow.
+func (s step) useAgain(c *state.Certificate) decision {
+	c.Unused = time.Time{}
+	if c.ForTasks && c.Failure != nil {
+		c.Failure = new(*c.Failure)
+		retryEarly(c, maxEarly, s.now)
+	}
+	return write(c)
 }
 
 // retire deletes the Certificate of a host without a site, but only when a new site would gain nothing from it: `stack
@@ -119,7 +129,7 @@ func (s step) fromSwarm(c *state.Certificate) decision {
 	}
 	var chain, key []byte
 	if err == nil {
-		chain, key, err = sign(authority, s.host, s.now)
+		chain, key, err = sign(authority, c, s.now)
 	}
 	if err == nil {
 		_, err = install(c, state.SourceSwarm, chain, key, s.now)
@@ -146,7 +156,7 @@ func (s step) giveUp(c *state.Certificate, text reason.Message) decision {
 var unsignable = []string{"example", "example.com", "example.net", "example.org", "invalid", "local"}
 
 func isUnsignable(host string) bool {
-	return dnszone.Within(host, unsignable...) || !strings.Contains(host, ".")
+	return sitespec.Within(host, unsignable...) || !strings.Contains(host, ".")
 }
 
 // fromCA decides the next step for a host whose certificate comes from the ACME server: give up, wait out a pause,
@@ -179,14 +189,24 @@ func (s step) fromCA(c *state.Certificate) decision {
 		return write(c)
 	case f != nil && s.now.Before(f.RetryAt):
 		return s.pause(c)
+	case !fresh && c.Order == nil && s.siblingOrders():
+		return decision{}
 	case !fresh:
-		return decision{ask: !s.closed}
+		needsNoPort := s.forTasks && s.settings.dns != ""
+		return decision{ask: !s.closed || needsNoPort}
 	case !s.now.Before(c.CheckAt):
 		return decision{ask: true}
 	case c.CheckAt.Before(c.RenewAt):
 		return decision{at: c.CheckAt}
 	}
 	return decision{at: c.RenewAt}
+}
+
+// siblingOrders reports whether the host's other certificate, for sites or for tasks, has an open order. A CA answers a
+// second order for the same name with the first, and nodes answer one challenge for each host.
+func (s step) siblingOrders() bool {
+	sibling := s.view.Certificate(state.CertificateKey(s.host, !s.forTasks))
+	return sibling != nil && sibling.Order != nil && sibling.Unused.IsZero()
 }
 
 // pause waits for the next attempt. If the CA's validation failed at the address of a node that is down, it records

@@ -66,11 +66,11 @@ func (l *Leader) watch(ctx context.Context) {
 			if !watched(c) || !c.Unused.IsZero() {
 				continue
 			}
-			seen := before[c.Host]
+			seen := before[c.Key()]
 			if seen == nil {
 				seen = new([]lookup)
 			}
-			lookups[c.Host] = seen
+			lookups[c.Key()] = seen
 			if f := c.Failure; f.Watch.Early < maxEarly && time.Until(f.RetryAt) > cachePause {
 				looks.Go(func() { l.review(ctx, c, seen) })
 				if ctxtime.Sleep(ctx, watchGap) != nil {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/retryafter"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -164,7 +165,7 @@ func (z cloudflareZone) beats(o cloudflareZone) bool {
 func (c *cloudflare) find(ctx context.Context, host string) (best cloudflareZone, err error) {
 	zones := cmp.Or(c.zones.Load(), &zoneList{})
 	for _, z := range zones.all {
-		if Within(host, z.Name) && z.beats(best) {
+		if sitespec.Within(host, z.Name) && z.beats(best) {
 			best = z
 		}
 	}

@@ -158,7 +158,7 @@ func (t *term) read(v state.View, now time.Time) {
 		}
 	})
 	for name := range t.needs {
-		t.needs[name] = need{https: https[name], private: IsPrivate(name)}
+		t.needs[name] = need{https: https[name], private: sitespec.IsPrivate(name)}
 		if t.hosts[name] == nil {
 			t.hosts[name] = &host{name: name, since: now}
 		}

@@ -121,7 +121,7 @@ func (w *world) restart(id string) {
 // grant is the leader's answer to a node that wants to mount a volume.
 func (w *world) grant(
 	_ context.Context, task string, _ state.Kind, vol string,
-) (data []byte, template bool, err error) {
+) (data []byte, form state.ContentForm, err error) {
 	v := w.store.View()
 	c := v.ClusterVolume(vol)
 	p := c.On(v.Task(task).NodeID)
@@ -132,7 +132,7 @@ func (w *world) grant(
 		}
 	}
 	data, err = json.Marshal(g)
-	return data, false, err
+	return data, state.PlainContent, err
 }
 
 // release has a node unmount a volume, like the leader.

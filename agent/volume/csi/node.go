@@ -30,7 +30,7 @@ type NodeConfig struct {
 	// Engine may have managed CSI plugins.
 	Engine *client.Client
 	// Content fetches a volume's state.VolumeGrant from the leader, as JSON. Only Mount needs it.
-	Content func(ctx context.Context, taskID string, kind state.Kind, id string) (data []byte, template bool, err error)
+	Content func(ctx context.Context, taskID string, kind state.Kind, id string) ([]byte, state.ContentForm, error)
 	Logger  *slog.Logger
 }
 

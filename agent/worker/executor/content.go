@@ -32,24 +32,24 @@ const (
 	maxExpansion = 1 << 20
 )
 
-// Content fetches the data of a secret or config that a task was granted. template reports whether the data has
-// placeholders. An error that matches fs.ErrNotExist is final.
+// Content fetches the data of a secret or config that a task was granted. An error that matches fs.ErrNotExist is
+// final.
 type Content func(
 	ctx context.Context, taskID string, kind state.Kind, id string,
-) (data []byte, template bool, err error)
+) (data []byte, form state.ContentForm, err error)
 
 // contentFile is one secret or config of a task.
 type contentFile struct {
-	kind       state.Kind
-	id, name   string
-	target     string // as the service names it
-	path       string // in the container
-	uid, gid   int
-	mode       int64
-	data       []byte
-	isTemplate bool
-	isArchive  bool // see state.ArchiveMode
-	isSeed     bool // see state.SeedMode; the task does not get such a file
+	kind      state.Kind
+	id, name  string
+	target    string // as the service names it
+	path      string // in the container
+	uid, gid  int
+	mode      int64
+	data      []byte
+	form      state.ContentForm
+	isArchive bool // see state.ArchiveMode
+	isSeed    bool // see state.SeedMode; the task does not get such a file
 }
 
 func (f *contentFile) String() string { return string(f.kind) + " " + f.name }
@@ -198,7 +198,7 @@ func expandTemplates(p state.Placeholders, spec *swarm.ContainerSpec, files []*c
 		},
 	}
 	for _, f := range files {
-		if !f.isTemplate {
+		if f.form != state.TemplateContent {
 			continue
 		}
 		text, err := p.ExpandContent(raw[f], context, maxExpansion)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
@@ -33,12 +34,14 @@ func (s *contentSource) fetch(ctx context.Context, taskID string, files ...*cont
 	g.SetLimit(4)
 	for _, f := range files {
 		g.Go(func() (err error) {
-			f.data, f.isTemplate, err = s.get(ctx, taskID, f.kind, f.id)
+			f.data, f.form, err = s.get(ctx, taskID, f.kind, f.id)
 			switch {
 			case errors.Is(err, fs.ErrNotExist):
 				return fmt.Errorf("%s: it was removed", f)
 			case err != nil:
 				return worker.Temporary(fmt.Errorf("waiting for the content of %s: %w", f, err))
+			case f.form == state.CertificateContent:
+				f.data = state.CertificatePart(f.data, f.target)
 			}
 			return nil
 		})

@@ -47,14 +47,14 @@ func TestContent(t *testing.T) {
 	var away atomic.Bool
 	away.Store(true)
 	n := newNode(t, api, func(cfg *executor.Config) {
-		cfg.Content = func(_ context.Context, taskID string, kind state.Kind, id string) ([]byte, bool, error) {
+		cfg.Content = func(_ context.Context, _ string, kind state.Kind, id string) ([]byte, form, error) {
 			if away.Load() {
-				return nil, false, errors.New("no manager answers")
+				return nil, state.PlainContent, errors.New("no manager answers")
 			}
 			if id == "template" {
-				return []byte(`{{secret "plain"}} for {{.Service.Name}} {{env "WHO"}}`), true, nil
+				return []byte(`{{secret "plain"}} for {{.Service.Name}} {{env "WHO"}}`), state.TemplateContent, nil
 			}
-			return []byte(canary + string(kind)), false, nil
+			return []byte(canary + string(kind)), state.PlainContent, nil
 		}
 	})
 	e := n.life(t)
@@ -153,14 +153,14 @@ func TestContent(t *testing.T) {
 func TestContentRefused(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, engine(t), func(cfg *executor.Config) {
-		cfg.Content = func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, bool, error) {
+		cfg.Content = func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, form, error) {
 			switch id {
 			case "gone":
-				return nil, false, fmt.Errorf("not found: %w", fs.ErrNotExist)
+				return nil, state.PlainContent, fmt.Errorf("not found: %w", fs.ErrNotExist)
 			case "template":
-				return []byte(`{{secret "no"}}`), true, nil
+				return []byte(`{{secret "no"}}`), state.TemplateContent, nil
 			}
-			return []byte("x"), false, nil
+			return []byte("x"), state.PlainContent, nil
 		}
 	})
 	e := n.life(t)
@@ -199,3 +199,5 @@ func TestContentRefused(t *testing.T) {
 		})
 	}
 }
+
+type form = state.ContentForm

@@ -13,6 +13,7 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
@@ -190,10 +191,13 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if info.Builtin() {
 		c.tellBuiltin(spec, cfg, host)
 	}
-	if own != "" {
+	switch {
+	case c.task.Task.Beside != "" && own == network.NetworkNone:
+		c.joinTask(host, info)
+	case own != "":
 		c.joinOwnNetwork(own, spec, cfg, host)
 		mountEtcFiles(host, content, info.Info)
-	} else {
+	default:
 		mountEtcFiles(host, append(c.sandbox.etcMounts(spec, content), content...), info.Info)
 	}
 	if info.Podman && own == "" {

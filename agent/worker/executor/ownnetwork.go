@@ -68,3 +68,11 @@ func (c *controller) joinOwnNetwork(
 		}
 	}
 }
+
+// joinTask configures the container of a tool for the network of the task beside which it runs. It cannot change that
+// task's files in /etc.
+func (c *controller) joinTask(host *container.HostConfig, info Engine) {
+	other := taskSandbox{dirs: c.sandbox.dirs, id: c.task.Task.Beside}
+	host.NetworkMode = container.NetworkMode("container:" + sandboxName(other.id))
+	mountEtcFiles(host, other.etcMounts(&swarm.ContainerSpec{ReadOnly: true}, nil), info.Info)
+}

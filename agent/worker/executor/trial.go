@@ -51,12 +51,15 @@ func (e Helpers) PrepareTrial(ctx context.Context, d verify.Database) (scratch.C
 	c := e.controller(t)
 	c.name = "meshswarm-verify-" + c.id
 	c.content = &contentSource{api: e.engine.api, images: e.images,
-		get: func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, bool, error) {
+		get: func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, state.ContentForm, error) {
 			content, ok := d.Contents[id]
 			if !ok {
-				return nil, false, fs.ErrNotExist
+				return nil, state.PlainContent, fs.ErrNotExist
 			}
-			return content.Data, content.Template, nil
+			if content.Template {
+				return content.Data, state.TemplateContent, nil
+			}
+			return content.Data, state.PlainContent, nil
 		}}
 	spec, err := c.expand(ctx)
 	if err != nil {

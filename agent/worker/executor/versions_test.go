@@ -50,7 +50,7 @@ func newStage(t *testing.T, labels map[string]string) *stage {
 	t.Parallel()
 	n := newNode(t, engine(t), func(c *executor.Config) {
 		ownHost(c)
-		c.Content = func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, bool, error) {
+		c.Content = func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, form, error) {
 			entries := []tar.Header{dirEntry(".")}
 			for _, file := range strings.Fields(id) {
 				name, content, _ := strings.Cut(file, "=")
@@ -66,7 +66,7 @@ func newStage(t *testing.T, labels map[string]string) *stage {
 			var archive bytes.Buffer
 			w := tar.NewWriter(&archive)
 			err := errors.Join(writeEntries(w, entries), w.Close())
-			return archive.Bytes(), false, err
+			return archive.Bytes(), state.PlainContent, err
 		}
 	})
 	s := &stage{T: t, n: n, e: n.life(t), service: "test-" + state.NewID(), labels: labels}

@@ -15,13 +15,35 @@ import (
 // contexts.
 func keysFile() string { return filepath.Join(config.ContextStoreDir(), "meshswarm-keys.json") }
 
-// readKeys returns no keys if the file cannot be read: the login then says that it lacks one.
-func readKeys() map[string]string {
-	var keys map[string]string
-	if text, _ := os.ReadFile(keysFile()); json.Unmarshal(text, &keys) != nil || keys == nil {
+// readTable reads a file with a map of texts. The map is empty if the file cannot be read: the login then says what it
+// lacks.
+func readTable(file string) map[string]string {
+	var table map[string]string
+	if text, _ := os.ReadFile(file); json.Unmarshal(text, &table) != nil || table == nil {
 		return map[string]string{}
 	}
-	return keys
+	return table
+}
+
+// setInTable changes one entry of such a file; "" deletes it.
+func setInTable(file, key, value string) error {
+	table := readTable(file)
+	if table[key] == value {
+		return nil
+	}
+	table[key] = value
+	if value == "" {
+		delete(table, key)
+	}
+
+	text, err := json.Marshal(table)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return atomicwriter.WriteFile(file, text, 0o644)
 }
 
 // SSHAccount returns an ssh address without the path of its socket.
@@ -34,22 +56,7 @@ func SSHAccount(host string) string {
 
 // RememberKey makes all later logins at an ssh address use the private key at an absolute path; "" forgets the key.
 func RememberKey(host, path string) error {
-	keys, account := readKeys(), SSHAccount(host)
-	if keys[account] == path {
-		return nil
-	}
-	keys[account] = path
-	if path == "" {
-		delete(keys, account)
-	}
-	text, err := json.Marshal(keys)
-	if err == nil {
-		err = os.MkdirAll(filepath.Dir(keysFile()), 0o755)
-	}
-	if err == nil {
-		err = atomicwriter.WriteFile(keysFile(), text, 0o644)
-	}
-	if err != nil {
+	if err := setInTable(keysFile(), SSHAccount(host), path); err != nil {
 		return fmt.Errorf("save the path of the key: %w", err)
 	}
 	return nil

@@ -131,7 +131,7 @@ func sshArgs(host string, options, words []string) ([]string, error) {
 		return nil, err
 	}
 	// Of two values for an option, ssh uses the first. It notices a dead connection after 45 seconds.
-	return spec.Command(slices.Concat(options, keyOption(readKeys()[SSHAccount(host)]), []string{
+	return spec.Command(slices.Concat(options, keyOption(readTable(keysFile())[SSHAccount(host)]), []string{
 		"-T", "-o", "RemoteCommand=none",
 		"-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=2",
 	}), words...)

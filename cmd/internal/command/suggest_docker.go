@@ -102,8 +102,7 @@ var CommandHints = map[string]string{
 	"node join":     "`meshswarm node add ssh://USER@HOST`",
 	"node label":    "`meshswarm node update --label-add KEY=VALUE NODE`",
 	"node pause":    "`meshswarm node update --availability pause NODE`",
-	"node reboot":   rebootHint,
-	"node restart":  rebootHint,
+	"node restart":  "`meshswarm node reboot NODE`",
 	"node replace": "`meshswarm node add ssh://USER@NEW`, `meshswarm volume move VOLUME --to NEW` for each volume, " +
 		"and then `meshswarm node rm ssh://USER@OLD`",
 	"service start": "`meshswarm scale SERVICE=1`",
@@ -125,9 +124,7 @@ var CommandHints = map[string]string{
 
 const (
 	deployHint = "`meshswarm deploy --compose-file compose.yaml STACK`"
-	rebootHint = "`meshswarm node update --availability drain --wait NODE`, then `sudo reboot` on its machine, and " +
-		"`meshswarm node update --availability active NODE`"
-	sitesHint = "`meshswarm web ls`, which lists the sites and their certificates"
+	sitesHint  = "`meshswarm web ls`, which lists the sites and their certificates"
 )
 
 // synonyms maps the verbs of other tools to subcommands. The hint names the first subcommand that exists.

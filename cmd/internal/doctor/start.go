@@ -202,7 +202,7 @@ func (d *doctor) checkShutdown(ctx context.Context) []finding {
 	if err != nil || !node.Runs(ctx) {
 		return nil
 	}
-	found, fix := local.ShutdownFinding(ctx, node.PID)
+	found, fix := local.ShutdownFinding(ctx, node.PID, d.node.LongestGrace)
 	if found == "" {
 		return nil
 	}

@@ -14,7 +14,8 @@
 //
 // At the end, the command connects to the ports of each machine, and warns about closed ones (reachable.go).
 //
-// `node rm` uses the same script to uninstall a machine (installation.go).
+// `node rm` uses the same script to uninstall a machine (installation.go), and `node reboot` to reboot one
+// (maintenance.go).
 //
 // Machines are added one after the other, because ssh and sudo may ask at the terminal.
 package enroll

@@ -10,5 +10,6 @@ import (
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "request", goldentest.JSON[Request]())
 	goldentest.Check(t, "removal", goldentest.JSON[Removal]())
+	goldentest.Check(t, "maintenance", goldentest.JSON[Maintenance]())
 	goldentest.Check(t, "result", goldentest.JSON[Result]())
 }

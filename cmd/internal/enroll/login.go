@@ -54,11 +54,11 @@ exit
 }
 `
 
-// addScript and removeScript are the script for `node add` and `node rm`. A binary that cannot remove a node refuses
-// the flag.
+// These are the script for `node add`, `node rm` and `node reboot`. A binary that is too old refuses the flag.
 var (
 	addScript    = "how= newer=', or name a newer one with --release' instead='" + joinByHand + "'; " + script
 	removeScript = "how=--remove newer= instead='or run `meshswarm uninstall` there'; " + script
+	rebootScript = "how=--maintain newer= instead='or reboot it by hand'; " + script
 )
 
 // joinByHand is the way out for a home directory that cannot hold the binary.

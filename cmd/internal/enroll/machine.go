@@ -84,6 +84,9 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := command.RememberLogin(n.ID, m.url); err != nil {
+		return err
+	}
 	a.printOutcome(m, n, result, isFirst)
 	a.ready = append(a.ready, readyMachine{m, n})
 	if n.ManagerStatus == nil {
@@ -134,7 +137,11 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 	if in.nodes, err = a.swarm.NodeList(ctx, swarm.NodeListOptions{}); err != nil {
 		return in, err
 	}
-	r.SwarmID, r.DataPathPort = cluster.ID, cluster.DataPathPort
+	services, err := a.swarm.ServiceList(ctx, swarm.ServiceListOptions{})
+	if err != nil {
+		return in, err
+	}
+	r.SwarmID, r.DataPathPort, r.LowestPort = cluster.ID, cluster.DataPathPort, lowestPort(services)
 	r.Token = cluster.JoinTokens.Worker
 	if a.role == "manager" {
 		r.Token = cluster.JoinTokens.Manager
@@ -181,6 +188,18 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 		}
 	}
 	return in, nil
+}
+
+// lowestPort returns the lowest port that a service publishes, or 0.
+func lowestPort(services []swarm.Service) (lowest uint32) {
+	for _, s := range services {
+		for _, p := range s.Endpoint.Ports {
+			if p.PublishedPort != 0 && (lowest == 0 || p.PublishedPort < lowest) {
+				lowest = p.PublishedPort
+			}
+		}
+	}
+	return lowest
 }
 
 // request sends a request to the machine, and asks the user for sudo's password if that is needed.

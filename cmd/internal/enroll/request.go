@@ -1,6 +1,10 @@
 package enroll
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"github.com/docker/docker/api/types/swarm"
+)
 
 // Mark begins the lines that the machine writes for this command. All other lines come from the account's login
 // scripts.
@@ -17,6 +21,8 @@ type Request struct {
 	Managers     []string `json:"Managers,omitempty"`
 	Version      string   `json:"Version,omitempty"`
 	DataPathPort uint32   `json:"DataPathPort,omitempty"`
+	// LowestPort is the lowest port that the swarm publishes, or 0.
+	LowestPort uint32 `json:"LowestPort,omitempty"`
 	// Fallbacks are the addresses in Managers that no manager advertises. They are used only if no other one answers.
 	Fallbacks []string `json:"Fallbacks,omitempty"`
 	// WantSurvey asks a machine that is about to join to change nothing, and to answer with a Survey.
@@ -43,6 +49,21 @@ type Removal struct {
 	Force bool `json:"Force,omitempty"`
 }
 
+// Maintenance is a line of JSON from `node reboot`. The answer always describes the node and the machine's boot.
+type Maintenance struct {
+	DataDir string `json:"DataDir,omitempty"`
+	// NodeID, if set, is the node that the machine must have.
+	NodeID string `json:"NodeID,omitempty"`
+	// Sudo makes the request fail unless the account can act as root. Password is for sudo.
+	Sudo     bool   `json:"Sudo,omitempty"`
+	Password string `json:"Password,omitempty"`
+	// Run is a shell command for root. The end of its output is in Result.Notes.
+	Run string `json:"Run,omitempty"`
+	// Reboot reboots the machine, unless it has booted since Boot.
+	Reboot bool   `json:"Reboot,omitempty"`
+	Boot   string `json:"Boot,omitempty"`
+}
+
 // Survey describes the node that a machine would become if it joined now.
 type Survey struct {
 	// Manager is the address at which a manager has answered.
@@ -56,7 +77,7 @@ type Survey struct {
 	SSHPort uint16 `json:"SSHPort,omitempty"`
 }
 
-// Result is the answer to a Request or a Removal.
+// Result is the answer to a Request, a Removal or a Maintenance.
 type Result struct {
 	// Step is a command that root is about to run. Another Result follows.
 	Step string `json:"Step,omitempty"`
@@ -68,6 +89,10 @@ type Result struct {
 	Survey *Survey `json:"Survey,omitempty"`
 	// MemberOf is the ID of the node's swarm, in the answer to a Removal.
 	MemberOf string `json:"MemberOf,omitempty"`
+	// Boot differs for each boot of the machine, and NodeState is empty unless its node runs. Both answer a
+	// Maintenance.
+	Boot      string               `json:"Boot,omitempty"`
+	NodeState swarm.LocalNodeState `json:"NodeState,omitempty"`
 	// Restarted is set if the node was restarted, because it ran with other flags.
 	Restarted bool `json:"Restarted,omitempty"`
 	// NoBoot says why the node will not start at boot, and what to do. Runtime holds the lines that `up` printed about

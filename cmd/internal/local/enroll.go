@@ -60,17 +60,23 @@ type enrolment struct {
 	undo []func() error
 }
 
-// EnrollCommand is the far end of `node add`, and with --remove of `node rm`. Its argument is the directory for the
-// binary.
+// EnrollCommand is the far end of `node add`, with --remove of `node rm`, and with --maintain of `node reboot`. Its
+// argument is the directory for the binary.
 func EnrollCommand(p *command.Program) *cli.Command {
-	var remove bool
+	var remove, maintain bool
 	return &cli.Command{
 		Name: "enroll", Hidden: true, Usage: "Set this machine up as a node, from a request on standard input",
 		ArgsUsage: "DIRECTORY",
-		Flags:     []cli.Flag{flags.Bool(&remove, "remove", "Remove the node instead")},
+		Flags: []cli.Flag{
+			flags.Bool(&maintain, "maintain", "Update or reboot the machine instead"),
+			flags.Bool(&remove, "remove", "Remove the node instead"),
+		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {
 				return err
+			}
+			if maintain {
+				return serveRequests(c.Context, p, maintenance{out: output.Unfiltered(p.Out)}.answer)
 			}
 			if remove {
 				return serveRequests(c.Context, p, answerRemoval)

@@ -21,6 +21,14 @@ import (
 // bootDataDir finds the data directory in the result of bootStatus.
 var bootDataDir = regexp.MustCompile(`'--data-dir' '([^']+)'`)
 
+// installedDataDir returns dir, or if that is empty, the directory of the node that starts at boot, or the default one.
+func installedDataDir(ctx context.Context, dir string) (string, error) {
+	if found := bootDataDir.FindStringSubmatch(unescapePercent.Replace(bootStatus(ctx))); found != nil {
+		dir = cmp.Or(dir, found[1])
+	}
+	return filepath.Abs(cmp.Or(dir, command.DefaultDataDir()))
+}
+
 // answerRemoval is what this machine does for one request of `node rm`.
 func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result, err error) {
 	unlock, err := lockHome(ctx)
@@ -28,11 +36,8 @@ func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result,
 		return enroll.Result{}, err
 	}
 	defer unlock()
-	dir := r.DataDir
-	if found := bootDataDir.FindStringSubmatch(unescapePercent.Replace(bootStatus(ctx))); found != nil {
-		dir = cmp.Or(dir, found[1])
-	}
-	if dir, err = filepath.Abs(cmp.Or(dir, command.DefaultDataDir())); err != nil {
+	dir, err := installedDataDir(ctx, r.DataDir)
+	if err != nil {
 		return result, err
 	}
 	last, err := nodelock.LastOwner(dir)

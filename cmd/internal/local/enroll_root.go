@@ -32,6 +32,9 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 		_, _ = runTool(ctx, "", "loginctl", "--no-ask-password", "enable-linger") // or it becomes a step for root
 	}
 	steps := slices.Concat(RootSteps(ctx, found, e.o.DataDir, noTasks), e.firewallStep(ctx))
+	if !command.IsRoot() {
+		steps = withLowPorts(steps, e.LowestPort, firstUnprivilegedPort())
+	}
 	if !e.Sudo {
 		e.ForRoot = steps
 	} else if len(steps) > 0 {
@@ -94,31 +97,43 @@ func (e *enrolment) firewallStep(ctx context.Context) []enroll.RootStep {
 	return []enroll.RootStep{step}
 }
 
-// runRootSteps runs each step in a shell of root, where the step's own sudo does nothing. The password goes to sudo's
-// standard input.
-func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) error {
+// rootShell runs scripts as root, with sudo's password if it is not empty.
+type rootShell string
+
+// run runs a script in a shell of root, where the script's own sudo does nothing. The password goes to sudo's standard
+// input.
+func (password rootShell) run(ctx context.Context, script string) (string, error) {
 	sudo := []string{"sudo", "--stdin", "--prompt=", "--", "sh", "-c"}
 	if command.IsRoot() {
 		sudo = []string{"sh", "-c"}
-	} else if e.Password == "" {
+	} else if password == "" {
 		sudo[1] = "--non-interactive"
 	}
-	run := func(script string) (string, error) {
-		const begin = `PATH=$PATH:/usr/sbin:/sbin; sudo() { "$@"; }; exec </dev/null; `
-		return runTool(ctx, e.Password+"\n", append(sudo, begin+script)...)
-	}
-	if said, err := run("true"); err != nil {
-		// sudo has one exit code for all refusals. "authentication" is the word that sudo-rs uses.
-		words := strings.ToLower(said)
-		e.AskPassword = strings.Contains(words, "password") || strings.Contains(words, "authentication")
+
+	const begin = `PATH=$PATH:/usr/sbin:/sbin; sudo() { "$@"; }; exec </dev/null; `
+	return runTool(ctx, string(password)+"\n", append(sudo, begin+script)...)
+}
+
+// wantsPassword reports whether sudo's words ask for a password, because it has one exit code for all refusals.
+// "authentication" is the word that sudo-rs uses.
+func wantsPassword(said string) bool {
+	words := strings.ToLower(said)
+	return strings.Contains(words, "password") || strings.Contains(words, "authentication")
+}
+
+func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) error {
+	root := rootShell(e.Password)
+	if said, err := root.run(ctx, "true"); err != nil {
+		e.AskPassword = wantsPassword(said)
 		return fmt.Errorf("--sudo failed (%s): run the command without it to see the steps that need root", said)
 	}
+
 	for _, step := range steps {
 		// A step runs only if it could be announced to the user.
 		if err := writeResult(e.out, enroll.Result{Step: step.Command}); err != nil {
 			return err
 		}
-		said, err := run(step.Command)
+		said, err := root.run(ctx, step.Command)
 		switch {
 		case err == nil:
 		case step.For == forImages: // most images do not need it

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/user"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/agent/api"
@@ -18,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/internal/account"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // What the steps for root are for.
@@ -65,6 +67,25 @@ func findingSteps(found []api.Finding, noTasks bool) (steps []enroll.RootStep) {
 	return steps
 }
 
+// withLowPorts adds the step that allows the swarm's lowest published port, if the machine allows only ports from first
+// on, and the step for sites would not do.
+func withLowPorts(steps []enroll.RootStep, lowest, first uint32) []enroll.RootStep {
+	if lowest == 0 || lowest >= min(first, 80) {
+		return steps
+	}
+
+	steps = slices.DeleteFunc(steps, func(s enroll.RootStep) bool { return s.For == forPorts })
+	step := enroll.RootStep{For: fmt.Sprintf("ports from %d on", lowest), Command: state.AllowPorts(lowest)}
+	return slices.Insert(steps, 0, step)
+}
+
+// firstUnprivilegedPort returns the lowest port that all accounts may open, or 0 if the kernel does not say.
+func firstUnprivilegedPort() uint32 {
+	text, _ := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start")
+	first, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 16)
+	return uint32(first)
+}
+
 // systemdSteps returns the steps for what the account's own systemd lacks: lingering, time to stop, and delegated
 // control groups.
 func systemdSteps(ctx context.Context) []enroll.RootStep {
@@ -96,7 +117,7 @@ func dropInPath(account *user.User) string {
 // dropInStep returns the step that adds the settings which managerUnit lacks, given its properties.
 func dropInStep(account *user.User, properties map[string]string) []enroll.RootStep {
 	var settings, purposes []string
-	if isTooShort(properties["TimeoutStopUSec"]) {
+	if d := stopTimeout(properties); d != 0 && d < fullStopTime {
 		settings = append(settings, "TimeoutStopSec=15min")
 		purposes = append(purposes, forStopTime)
 	}

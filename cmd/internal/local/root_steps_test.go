@@ -50,12 +50,12 @@ func TestDropInStep(t *testing.T) {
 		stopTime, controllers, state string
 		want                         []string
 	}{
-		"Debian":               {"2min", "cpu memory pids", "active", nil},
+		"Debian":               {"2min", "cpu memory pids", "active", []string{timeout}},
 		"no time limit":        {"infinity", "cpu cpuset io memory pids", "active", nil},
-		"just enough time":     {"1min 30s", "cpu memory pids", "active", nil},
+		"just enough time":     {"15min", "cpu memory pids", "active", nil},
 		"Ubuntu 24.04":         {"5s", "cpu memory pids", "active", []string{timeout}},
 		"Ubuntu 22.04":         {"5s", "memory pids", "active", []string{timeout, delegate, reexec}},
-		"RHEL without a login": {"2min", "cpuset memory pids", "inactive", []string{delegate}},
+		"RHEL without a login": {"2min", "cpuset memory pids", "inactive", []string{timeout, delegate}},
 	} {
 		var command string
 		for _, step := range dropInStep(ada, map[string]string{
@@ -89,5 +89,24 @@ func TestRootLeftovers(t *testing.T) {
 	want := []string{"low ports for all accounts: sudo rm " + portsFile, "lingering: sudo loginctl disable-linger 1000"}
 	if diff := cmp.Diff(want, rootLeftovers(root, ada)); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestLowPorts(t *testing.T) {
+	sites := enroll.RootStep{For: forPorts, Command: state.AllowPorts(80)}
+	mail := enroll.RootStep{For: "ports from 25 on", Command: state.AllowPorts(25)}
+	for name, c := range map[string]struct {
+		lowest, first uint32
+		steps, want   []enroll.RootStep
+	}{
+		"no published port":       {0, 1024, []enroll.RootStep{sites}, []enroll.RootStep{sites}},
+		"one that sites cover":    {443, 1024, []enroll.RootStep{sites}, []enroll.RootStep{sites}},
+		"mail on a new machine":   {25, 1024, []enroll.RootStep{sites}, []enroll.RootStep{mail}},
+		"mail after the step":     {25, 80, nil, []enroll.RootStep{mail}},
+		"a machine that has more": {25, 0, nil, nil},
+	} {
+		if diff := cmp.Diff(c.want, withLowPorts(c.steps, c.lowest, c.first)); diff != "" {
+			t.Errorf("%s:\n%s", name, diff)
+		}
 	}
 }

@@ -34,7 +34,7 @@ type shutdownWatch struct {
 	// pid is the node's process, which is the agent's parent.
 	pid int
 
-	lastRisk  atomic.Value // a string, as in api.NodeStats.ShutdownRisk
+	lastUnit  atomic.Value // a unit
 	announced atomic.Bool
 }
 
@@ -45,9 +45,9 @@ func (w *shutdownWatch) run(ctx context.Context, stopNode func()) {
 		return
 	}
 	for warned := false; ; {
-		risk := findUnit(ctx, w.pid).shutdownRisk()
-		w.lastRisk.Store(risk)
-		if risk == api.ShutdownUnordered {
+		u := findUnit(ctx, w.pid)
+		w.lastUnit.Store(u)
+		if u.shutdownRisk() == api.ShutdownUnordered {
 			err := awaitShutdown(ctx)
 			if err == nil {
 				w.announced.Store(true)
@@ -66,9 +66,9 @@ func (w *shutdownWatch) run(ctx context.Context, stopNode func()) {
 }
 
 // risk returns the latest result of the check of the unit. It implements config.Config.ShutdownRisk.
-func (w *shutdownWatch) risk() string {
-	risk, _ := w.lastRisk.Load().(string)
-	return risk
+func (w *shutdownWatch) risk() (risk string, stopTime time.Duration) {
+	u, _ := w.lastUnit.Load().(unit)
+	return u.shutdownRisk(), u.stopTime
 }
 
 // shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks
@@ -161,12 +161,12 @@ func hearsShutdown(signals <-chan *dbus.Signal, owner string) bool {
 }
 
 // ShutdownFinding describes what the machine's shutdown would do to a running node, and the remedy. Both are empty if
-// the node would stop in order.
-func ShutdownFinding(ctx context.Context, pid int) (found, fix string) {
+// the node would stop in order. grace is the longest grace period of its tasks.
+func ShutdownFinding(ctx context.Context, pid int, grace time.Duration) (found, fix string) {
 	const moveIt = "meshswarm boot on"
 	u := findUnit(ctx, pid)
 	switch risk := u.shutdownRisk(); {
-	case risk == "":
+	case risk == "" && (u.stopTime == 0 || grace < u.stopTime):
 		return "", ""
 	case risk == api.ShutdownUnordered:
 		found = "the node runs in " + u.name + ", for which a shutdown does not wait: the network may be gone " +
@@ -174,8 +174,11 @@ func ShutdownFinding(ctx context.Context, pid int) (found, fix string) {
 		fix = moveIt
 	default:
 		found = fmt.Sprintf("%s gives the node only %s to stop its tasks and send its final snapshots",
-			u.hastyUnit, u.hastyTimeout)
-		fix = "raise TimeoutStopSec of " + u.hastyUnit
+			u.limitedBy, u.stopTime)
+		if grace >= u.stopTime {
+			found += fmt.Sprintf(", but a task has a stop_grace_period of %s", grace)
+		}
+		fix = "raise TimeoutStopSec of " + u.limitedBy
 		if !u.isMain {
 			fix = moveIt
 		}
@@ -184,7 +187,7 @@ func ShutdownFinding(ctx context.Context, pid int) (found, fix string) {
 	switch {
 	case needsRoot && fix == moveIt:
 		fix = "run the step for root (below), and then: " + moveIt
-	case needsRoot && strings.HasPrefix(u.hastyUnit, "user@"):
+	case needsRoot && strings.HasPrefix(u.limitedBy, "user@") && grace < fullStopTime:
 		fix = "run the step for root (below)"
 	}
 	return found, fix

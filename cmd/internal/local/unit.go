@@ -16,6 +16,9 @@ import (
 // own default.
 const leastStopTime = 90 * time.Second
 
+// fullStopTime is the stop timeout of the node's unit, and the one that the step for root gives the account's systemd.
+const fullStopTime = 15 * time.Minute
+
 // unit is the service or scope of systemd that contains a process.
 type unit struct {
 	// name is empty if the unit is not known.
@@ -24,9 +27,10 @@ type unit struct {
 	isMain bool
 	// isPassedOver is set if the process gets no SIGTERM when systemd stops the unit.
 	isPassedOver bool
-	// hastyUnit names this unit, or the account's systemd around it, if its stop timeout is below leastStopTime.
-	// hastyTimeout is that timeout.
-	hastyUnit, hastyTimeout string
+	// stopTime is how long the process may take to stop, or 0 for no limit. It is the stop timeout of limitedBy: this
+	// unit, or the account's systemd around it.
+	stopTime  time.Duration
+	limitedBy string
 }
 
 // findUnit asks systemd about the unit of a process of this account.
@@ -44,8 +48,8 @@ func findUnit(ctx context.Context, pid int) unit {
 		u.name = name
 		u.isMain = properties["MainPID"] == strconv.Itoa(pid)
 		u.isPassedOver = !u.isMain && slices.Contains([]string{"process", "mixed", "none"}, properties["KillMode"])
-		if timeout := properties["TimeoutStopUSec"]; u.hastyUnit == "" && isTooShort(timeout) {
-			u.hastyUnit, u.hastyTimeout = name, timeout
+		if d := stopTimeout(properties); d != 0 && (u.stopTime == 0 || d < u.stopTime) {
+			u.stopTime, u.limitedBy = d, name
 		}
 	}
 	return u
@@ -56,7 +60,7 @@ func (u unit) shutdownRisk() string {
 	switch {
 	case u.isPassedOver:
 		return api.ShutdownUnordered
-	case u.hastyUnit != "":
+	case u.stopTime != 0 && u.stopTime < leastStopTime:
 		return api.ShutdownHasty
 	}
 	return ""
@@ -85,8 +89,8 @@ func unitNames(groups string) (names []string) {
 	return names
 }
 
-// isTooShort reports whether a value of TimeoutStopUSec, such as "1min 30s", is below leastStopTime.
-func isTooShort(timeout string) bool {
-	d, err := time.ParseDuration(strings.NewReplacer("min", "m", " ", "").Replace(timeout))
-	return err == nil && 0 < d && d < leastStopTime // Go knows neither days nor "infinity"
+// stopTimeout reads a unit's TimeoutStopUSec, such as "1min 30s". It returns 0 for days and for "infinity".
+func stopTimeout(properties map[string]string) time.Duration {
+	d, _ := time.ParseDuration(strings.NewReplacer("min", "m", " ", "").Replace(properties["TimeoutStopUSec"]))
+	return d
 }

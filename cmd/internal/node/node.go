@@ -29,10 +29,10 @@ const nodeTable = "table {{.ID}} {{if .Self}}*{{else}} {{ end }}" +
 // Command is `node`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "node", Usage: "Add, show, change and remove the swarm's nodes",
+		Name: "node", Usage: "Add, show, change, reboot and remove the swarm's nodes",
 		Subcommands: []*cli.Command{
 			enroll.Command(p), demoteCommand(p), inspectCommand(p), listCommand(p), logsCommand(p), promoteCommand(p),
-			psCommand(p), removeCommand(p), updateCommand(p),
+			psCommand(p), rebootCommand(p), removeCommand(p), updateCommand(p),
 		},
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // removing is one run of `node rm`.
@@ -230,8 +231,10 @@ func (r *removing) retire(ctx context.Context, id string) error {
 		n, _, err := r.swarm.NodeInspectWithRaw(ctx, id)
 		switch spec := n.Spec; {
 		case err != nil: // there may be an election
-		case spec.Role != swarm.NodeRoleWorker || spec.Availability != swarm.NodeAvailabilityDrain:
+		case spec.Role != swarm.NodeRoleWorker || spec.Availability != swarm.NodeAvailabilityDrain,
+			state.IsDrainedForReboot(&spec):
 			spec.Role, spec.Availability = swarm.NodeRoleWorker, swarm.NodeAvailabilityDrain
+			delete(spec.Labels, state.LabelReboot)
 			if err = r.swarm.NodeUpdate(ctx, id, n.Version, spec); errdefs.IsInvalidArgument(err) {
 				return err
 			}

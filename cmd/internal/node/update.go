@@ -49,12 +49,18 @@ func updateCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			name := c.Args().First()
+			var warnings []string
+			if availability == string(swarm.NodeAvailabilityDrain) {
+				warnings = drainWarnings(c.Context, node, name) // before the drain has stopped anything
+			}
+
 			_, err = updateNode(c, node, name, func(n *swarm.Node) (bool, error) {
 				if c.IsSet("role") {
 					n.Spec.Role = swarm.NodeRole(role)
 				}
 				if c.IsSet("availability") {
 					n.Spec.Availability = swarm.NodeAvailability(availability)
+					forgetRebootDrain(&n.Spec)
 				}
 				return true, changeNodeLabels(n, add, remove)
 			})
@@ -62,7 +68,7 @@ func updateCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			if availability == string(swarm.NodeAvailabilityDrain) {
-				p.Warn(dataOn(c.Context, node, name, forDrain))
+				p.Warn(append(warnings, dataOn(c.Context, node, name, forDrain)...))
 			}
 			if wait {
 				if err := awaitDrain(c.Context, p, node, name); err != nil {

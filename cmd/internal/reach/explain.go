@@ -3,6 +3,7 @@ package reach
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/agent/api"
@@ -50,6 +51,10 @@ func (s *Swarm) explain(at netip.Addr, attempts []attempt, untried int) []api.Fi
 			continue
 		}
 		fix := "unless that is intended, " + c.fix
+		needsRoot := func(a attempt) bool { return a.number < 1024 }
+		if c.outcome == refused && slices.ContainsFunc(by[refused], needsRoot) {
+			fix = "`meshswarm doctor` on the machine says why; `node add --sudo` allows ports below 1024"
+		}
 		if c.outcome != refused {
 			fix += fmt.Sprintf("; nodes also use UDP %d, which only `meshswarm doctor network` can test", s.meshPort)
 		}

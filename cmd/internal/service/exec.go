@@ -38,13 +38,16 @@ type ResizeFunc = func(ctx context.Context, height, width uint) error
 func ExecCommand(p *command.Program) *cli.Command {
 	o := ExecOptions{Env: opts.NewListOpts(opts.ValidateEnv)}
 	var noTTY bool
+	var toolImage string
 	o.Terminal = func(ctx context.Context, resize ResizeFunc) (func(), error) { return rawTerminal(ctx, p, resize) }
 	return &cli.Command{
 		Name: "exec", Usage: "Run a command in a task, on any node",
-		ArgsUsage:   "SERVICE[.SLOT]|TASK COMMAND [ARG...]",
-		Description: "Without a slot, it uses the first running task. It exits with the command's exit code.",
+		ArgsUsage: "SERVICE[.SLOT]|TASK COMMAND [ARG...]",
+		Description: "Without a slot, it uses the first running task. It exits with the command's exit code.\n" +
+			"With --image, the command runs in a container of its own, which shares only the task's network.",
 		Flags: []cli.Flag{
 			flags.List(&o.Env, "env,e", "Environment variable (NAME=VALUE)"),
+			flags.String(&toolImage, "image", "Run a tool from this image beside the task, in its network"),
 			flags.Bool(&o.Interactive, "interactive,i", "Pass standard input to the command"),
 			flags.Bool(&noTTY, "no-tty,T", "Pass standard input to the command without a terminal, as in Compose"),
 			flags.Bool(&o.Tty, "tty,t", "Allocate a terminal"),
@@ -69,6 +72,9 @@ func ExecCommand(p *command.Program) *cli.Command {
 			tasks, _, err := findAwakeTasks(c.Context, p, node, c.Args().First())
 			if err != nil {
 				return err
+			}
+			if c.IsSet("image") {
+				return runTool(c.Context, p, node, tasks[0].id, toolImage, words, &o)
 			}
 			engine, err := TaskEngine(p, tasks[0].id)
 			if err != nil {

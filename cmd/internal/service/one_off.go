@@ -43,6 +43,7 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 	o.Terminal = func(ctx context.Context, resize ResizeFunc) (func(), error) { return rawTerminal(ctx, p, resize) }
 	spec := api.OneOffSpec{Timeout: state.DefaultOneOffTimeout}
 	var entrypoint string
+	volumes := opts.NewListOpts(nil)
 	var noTTY, noDeps, removes bool
 	return &cli.Command{
 		Name: "run", Usage: "Run a command once, in a new task of a service", ArgsUsage: "SERVICE [COMMAND] [ARG...]",
@@ -61,6 +62,7 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 			flags.Duration(&spec.Timeout, "timeout", "How long the command may run"),
 			flags.Bool(&o.Tty, "tty,t", "Run with a terminal, even if this command has none"),
 			flags.String(&spec.User, "user,u", "User to run as (USER[:GROUP], names or numbers)"),
+			flags.List(&volumes, "volume,v", "Also mount this volume, or mount it instead (VOLUME:PATH[:ro])"),
 			flags.String(&spec.WorkingDir, "workdir,w", "Working directory of the command"),
 		),
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) (err error) {
@@ -88,7 +90,8 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 				fmt.Fprintf(p.Err, "note: service %s is stopped with its stack, and this command starts no other\n",
 					s.Spec.Name)
 			}
-			if isTemporary := s.Remove != nil; !noDeps && (isTemporary || MaySleep(s.Service)) {
+			err = addVolumes(c.Context, node, s.Service, &spec, volumes.GetSlice())
+			if isTemporary := s.Remove != nil; err == nil && !noDeps && (isTemporary || MaySleep(s.Service)) {
 				err = wakeStack(c.Context, p, node, s.Spec.Labels[state.LabelStack])
 			}
 

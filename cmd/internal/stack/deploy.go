@@ -179,7 +179,7 @@ func (plan *stackPlan) review(ctx context.Context) error {
 	}
 	ofStack := []func(context.Context) error{
 		plan.sharedVolumes, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
-		plan.warnOfTwin, plan.warnOfNoWAL, plan.noteClosedPaths,
+		plan.warnOfTwin, plan.warnOfNoWAL, plan.warnOfShortShutdowns, plan.noteClosedPaths,
 	}
 	for _, check := range ofStack {
 		if err := check(ctx); err != nil {

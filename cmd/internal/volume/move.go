@@ -199,10 +199,13 @@ func (r *volumeRow) Size() string {
 	}
 	size := units.BytesSize(float64(r.v.Set.Status.Size))
 	others := slices.DeleteFunc(slices.Clone(r.v.Set.Volumes), func(name string) bool { return name == r.v.Name })
-	if len(others) > 0 {
-		size += " with " + strings.Join(others, ", ")
+	switch len(others) {
+	case 0:
+		return size
+	case 1:
+		return size + " with " + others[0]
 	}
-	return size
+	return fmt.Sprintf("%s with %d others", size, len(others))
 }
 
 // Snapshots is the space that the snapshots of the volume's set take on its holder.

@@ -272,11 +272,14 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 
 // warnIfEarly prints a warning if the chosen state is well before --time.
 func (s *chosen) warnIfEarly(p *command.Program) {
-	at := instantOf(s.Snapshot)
+	at, lag := instantOf(s.Snapshot), ""
+	if s.WAL != nil {
+		lag = " An off-site store gets the WAL up to a minute after the nodes."
+	}
+
 	if early := s.catalog.until.Sub(at); early > idleTolerance && !rests(s.catalog.snapshots, s.Snapshot) {
 		fmt.Fprintf(p.Err, "WARNING: the last state before that time is from %s, so any writes of the next %s are "+
-			"missing. An off-site store gets the WAL up to a minute after the nodes.\n", at.Local().Format(zonedTime),
-			early.Round(time.Second))
+			"missing.%s\n", at.Local().Format(zonedTime), early.Round(time.Second), lag)
 	}
 }
 

@@ -51,6 +51,7 @@ func findSubject(ctx context.Context, node *client.Client, name string) (subject
 	if d.sites, err = own.Sites(ctx); err != nil && api.StatusOf(err) != http.StatusForbidden {
 		return subject{}, err
 	}
+	d.sites = slices.DeleteFunc(d.sites, func(s api.Site) bool { return s.ForTasks })
 	if found, exists := d.find(name); exists {
 		return found, nil
 	}

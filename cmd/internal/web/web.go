@@ -73,6 +73,10 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
+			if list.Quiet {
+				all = slices.DeleteFunc(all, func(s api.Site) bool { return s.ForTasks })
+			}
+
 			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",
 				"Certificate": "CERTIFICATE", "Expires": "EXPIRES", "State": "STATE", "Problem": "PROBLEM",
@@ -109,8 +113,15 @@ func (r *siteRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r
 
 func (r *siteRow) ID() string      { return r.s.Route }
 func (r *siteRow) Route() string   { return r.s.Route }
-func (r *siteRow) URL() string     { return r.s.URL }
 func (r *siteRow) Service() string { return r.s.Service }
+
+// URL is the site's address. A certificate for tasks has only its domain.
+func (r *siteRow) URL() string {
+	if r.s.ForTasks {
+		return r.s.Host + " (for tasks)"
+	}
+	return r.s.URL
+}
 
 // State is the site's state, or "blocked" for a ready site that answers with a fixed status.
 func (r *siteRow) State() string {
@@ -125,6 +136,9 @@ func (r *siteRow) Addresses() string { return health.OneLine(strings.Join(r.s.Ad
 
 // Target is the port of the tasks, the host of a redirect, or a fixed status.
 func (r *siteRow) Target() string {
+	if r.s.ForTasks {
+		return ""
+	}
 	if r.s.Status != 0 {
 		return fmt.Sprint("status ", r.s.Status)
 	}

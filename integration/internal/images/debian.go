@@ -329,7 +329,7 @@ func libraryDirs(full string) []string {
 	var found []string
 	for _, pattern := range []string{
 		condaPrefix + "/lib", "lib/*-linux-gnu*", "usr/lib/*-linux-gnu*", "lib64", "lib", "usr/libexec/sudo",
-		"usr/lib/postfix",
+		"usr/lib/postfix", "usr/lib/dovecot", "usr/lib/dovecot/modules/old-stats",
 	} {
 		dirs, _ := filepath.Glob(filepath.Join(full, pattern))
 		found = append(found, dirs...)

@@ -47,6 +47,8 @@ const (
 	// Servers has Postfix (`sh /postfix`), Node.js and Prometheus's exporter, for integration/guards. It is made only
 	// by name.
 	Servers = "meshswarm-example/servers:1"
+	// Mail has Postfix and Dovecot (`sh /postfix`, `sh /dovecot`), PostgreSQL and tcpdump. It is made only by name.
+	Mail = "meshswarm-example/mail:1"
 	// Shell, Apt and Languages are the base images of integration/builds. They are made only by name.
 	Shell     = "meshswarm-example/shell:1"
 	Apt       = "meshswarm-example/apt:1"
@@ -95,6 +97,7 @@ var recipes = []recipe{
 	{name: Applications, file: "applications.tar", make: makeApplications, rare: true, changes: []string{`CMD ["sh"]`}},
 	{name: Daemons, file: "daemons.tar", make: makeDaemons, rare: true, changes: []string{`CMD ["sh"]`}},
 	{name: Servers, file: "servers.tar", make: makeServers, rare: true, changes: baseChanges},
+	{name: Mail, file: "mail.tar", make: makeMail, rare: true, changes: baseChanges},
 	{name: Shell, file: "shell.tar", make: makeShell, rare: true, changes: baseChanges},
 	{name: Apt, file: "apt.tar", make: makeApt, rare: true, changes: baseChanges},
 	{name: Languages, file: "languages.tar", make: makeLanguages, rare: true, changes: baseChanges},

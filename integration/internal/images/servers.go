@@ -1,18 +1,17 @@
 package images
 
-import "context"
+import (
+	"context"
+	"slices"
+)
 
 // makeServers makes an image of Postfix, Node.js and Prometheus's exporter for machines.
 func makeServers(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeDebian(ctx, "servers", tarPath, debian{
 		packages: []string{"busybox", "postfix", "nodejs", "prometheus-node-exporter"},
 		shell:    true,
-		programs: []string{
-			"/usr/lib/postfix/sbin/master", "/usr/lib/postfix/sbin/smtpd", "/usr/lib/postfix/sbin/cleanup",
-			"/usr/lib/postfix/sbin/qmgr", "/usr/lib/postfix/sbin/trivial-rewrite", "/usr/lib/postfix/sbin/discard",
-			"/usr/lib/postfix/sbin/bounce", "/usr/lib/postfix/sbin/postlogd", "/usr/lib/postfix/sbin/proxymap",
-			"/usr/sbin/smtp-source", "/usr/bin/node", "/usr/bin/prometheus-node-exporter",
-		},
+		programs: slices.Concat(postfixPrograms,
+			[]string{"/usr/sbin/smtp-source", "/usr/bin/node", "/usr/bin/prometheus-node-exporter"}),
 		keep: []string{
 			"/usr/share/nodejs/acorn*/dist", "/usr/share/nodejs/cjs-module-lexer", "/usr/share/nodejs/undici/*.js",
 			"/etc/services",
@@ -26,6 +25,12 @@ func makeServers(ctx context.Context, b *Builder, tarPath string) error {
 			"/tmp/":                  "",
 		},
 	})
+}
+
+var postfixPrograms = []string{
+	"/usr/lib/postfix/sbin/master", "/usr/lib/postfix/sbin/smtpd", "/usr/lib/postfix/sbin/cleanup",
+	"/usr/lib/postfix/sbin/qmgr", "/usr/lib/postfix/sbin/trivial-rewrite", "/usr/lib/postfix/sbin/discard",
+	"/usr/lib/postfix/sbin/bounce", "/usr/lib/postfix/sbin/postlogd", "/usr/lib/postfix/sbin/proxymap",
 }
 
 // postfixServices are those that receive mail and discard it.

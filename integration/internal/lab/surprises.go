@@ -60,7 +60,11 @@ func (l *Lab) Disturb() { noteFault(l.Dir, time.Now(), aftermath) }
 func (n *SoleNode) Disturb() { noteFault(n.Dir, time.Now(), aftermath) }
 
 // Disturb says that the test is about to cause a fault which the machines cannot see, such as a firewall rule.
-func (s *Machines) Disturb() { noteFault(s.Nodes[0].Dir, time.Now(), aftermath) }
+func (s *Machines) Disturb() {
+	if len(s.Nodes) > 0 { // only their logs are watched
+		noteFault(s.Nodes[0].Dir, time.Now(), aftermath)
+	}
+}
 
 // watch searches the logs of one swarm for surprises.
 type watch struct {

@@ -45,13 +45,19 @@ type SystemdHost struct {
 // AddSystemdHost adds the host "server" with this machine's programs. It is switched off.
 func (s *Hosts) AddSystemdHost(t testing.TB) *SystemdHost {
 	t.Helper()
+	return s.AddNamedSystemdHost(t, "server", 100)
+}
+
+// AddNamedSystemdHost is AddSystemdHost for a host with the address 192.0.2.number.
+func (s *Hosts) AddNamedSystemdHost(t testing.TB, name string, number int) *SystemdHost {
+	t.Helper()
 	skiptest.Program(t, "/usr/lib/systemd/systemd", "systemd")
 	skiptest.Program(t, "dbus-daemon", "dbus")
 	skiptest.Program(t, "sudo", "sudo")
 	if _, err := os.Stat("/usr/share/pam-configs/systemd"); err != nil {
 		skiptest.Lacks(t, "logins get no session without the package libpam-systemd: %v", err)
 	}
-	h := s.newSystemdHost(t, "server", 100, "/usr")
+	h := s.newSystemdHost(t, name, number, "/usr")
 	h.install(t, borrowSettings)
 	return h
 }
@@ -344,5 +350,16 @@ func (h *SystemdHost) AwaitOff(t testing.TB) {
 		h.hosts.Disturb()
 	case <-time.After(3 * time.Minute):
 		t.Fatalf("%s has not powered off", h.Name)
+	}
+}
+
+// IsOff reports whether the host has powered itself off. It also does that for a reboot.
+func (h *SystemdHost) IsOff() bool {
+	select {
+	case <-h.off:
+		h.hosts.Disturb()
+		return true
+	default:
+		return false
 	}
 }

@@ -273,7 +273,7 @@ func (x *Index) task(t *state.Task) state.AssignedTask {
 			a.ServiceLabels = egress.Confine(s.Spec.Labels)
 		}
 		a.Machine = s.Machine.For(t)
-		a.RegistryAuth = s.RegistryAuth
+		a.RegistryAuth = s.RegistryAuthFor(t)
 		a.FormerPorts = s.FormerPorts[t.SpecVersion]
 	}
 	if r := x.view.Revision(t.ServiceID, t.SpecVersion); r != nil {

@@ -133,7 +133,12 @@ func (c *Checker) Secret(s *swarm.SecretSpec, old *state.Secret) []api.Denial {
 		return c.checkContent(state.KindSecret, s.Annotations, &old.Spec.Annotations).all
 	}
 	d := c.checkContent(state.KindSecret, s.Annotations, nil)
-	if s.Driver != nil { // it would fetch whatever the secret's name and labels ask for
+	switch domain, isCertificate := state.CertificateDomain(s); {
+	case isCertificate:
+		if why := c.whyNoCertificate(domain); why != "" {
+			d.add("x-certificate", "", "the domain "+domain+" "+why)
+		}
+	case s.Driver != nil: // it would fetch whatever the secret's name and labels ask for
 		d.add("driver", "", "a secret driver "+needsAdmin)
 	}
 	return d.all

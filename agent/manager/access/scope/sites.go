@@ -11,7 +11,10 @@ import (
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
-const webKey = "x-web"
+const (
+	webKey        = "x-web"
+	notYourDomain = "is not one of yours: an admin allows it with `meshswarm access update --domain-add`"
+)
 
 // covers reports whether a domain is a host, or the wildcard for it. As in sites, a wildcard stands for one label.
 func covers(domain, host string) bool {
@@ -58,8 +61,7 @@ func (c *Checker) siteUses(s *swarm.ServiceSpec) (uses []use) {
 func (c *Checker) hostUse(site sitespec.Site) use {
 	u := use{key: webKey, item: site.Host, what: "the domain " + site.Host, shared: true}
 	if !c.hasDomain(site.Host) {
-		u.why, u.id = "is not one of yours: an admin allows it with `meshswarm access update --domain-add`",
-			identity(kindHost, site.Host)
+		u.why, u.id = notYourDomain, identity(kindHost, site.Host)
 	}
 	if len(c.othersHosts(site.Host)) == 0 {
 		return u
@@ -70,6 +72,25 @@ func (c *Checker) hostUse(site sitespec.Site) use {
 	u.id = identity(kindHost, site.Route(), site.Cert, site.Key, site.DNS, site.HTTP, site.Rate, c.sharedGuards(site))
 	u.leadsOut = true
 	return u
+}
+
+// whyNoCertificate says why the scope's tasks may not have a certificate for a domain, or returns "". With its key they
+// could pass for every site and server of that name.
+func (c *Checker) whyNoCertificate(domain string) string {
+	if !c.hasDomain(domain) {
+		return notYourDomain
+	}
+
+	isOthers := func(s *state.Service) bool { return !c.owns(s.Spec.Labels) }
+	for used, services := range c.v.CertificateUsers() {
+		if covers(domain, used) && slices.ContainsFunc(services, isOthers) {
+			return taken
+		}
+	}
+	if len(c.othersHosts(domain)) > 0 {
+		return taken
+	}
+	return ""
 }
 
 // sharedGuards returns the options with which a site on a shared host affects the guards of other stacks. Its own allow

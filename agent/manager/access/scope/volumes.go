@@ -214,3 +214,6 @@ func (c *Checker) mayAdoptUnnamed(service string) bool {
 	}
 	return true
 }
+
+// OwnsVolume reports whether any service of a stack may mount a volume.
+func (c *Checker) OwnsVolume(name, stack string) bool { return c.checkVolume(name, stack) == "" }
