@@ -33,7 +33,10 @@ func (b *board) setNode(id string, n *state.Node) {
 	b.nodeChanged(id, old, i)
 	b.sourcesChanged(old, n)
 	b.data.SetNode(id, n)
-	i.hold, i.drain = time.Time{}, nil
+	i.hold = time.Time{}
+	if i.drain != nil {
+		i.drain.pass = -1 // out of date, but its pinned tasks still wait to be marked
+	}
 	delete(b.held, id)
 	delete(b.badDisks, id)
 	if n != nil {

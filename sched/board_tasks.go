@@ -301,3 +301,12 @@ func (s *serviceInfo) awaitsState(t *state.Task) bool {
 	}
 	return false
 }
+
+// isLeftAlone reports whether a tool has lost its network, because the task beside which it runs has ended.
+func (b *board) isLeftAlone(t *state.Task) bool {
+	if t.Beside == "" {
+		return false
+	}
+	other := b.tasks[t.Beside]
+	return other == nil || state.Terminal(other.Status.State)
+}

@@ -3,6 +3,7 @@ package sched
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -102,6 +103,12 @@ func checkGrowth(r *rapid.T, past map[string]*state.Task, v state.View) map[stri
 	return now
 }
 
+// isEmptied reports whether a node is drained, and no task is still leaving it. Global tasks stop after those.
+func isEmptied(v state.View, n *state.Node) bool {
+	isLeaving := func(t *state.Task) bool { return !live(t) && !state.Terminal(t.Status.State) }
+	return drained(n) && !slices.ContainsFunc(v.TasksByNode(n.ID), isLeaving)
+}
+
 // checkService checks that there is one task per place, except for places that an update changes, that tasks are only
 // where they may be, and that a job has no more tasks than it allows.
 func checkService(r *rapid.T, v state.View, s *state.Service) {
@@ -136,7 +143,7 @@ func checkService(r *rapid.T, v state.View, s *state.Service) {
 		if m.PerNode() != (t.Slot == 0) {
 			r.Fatalf("task %s of %s has slot %d", t.ID, s.ID, t.Slot)
 		}
-		if n := v.Node(t.NodeID); m.PerNode() && (n == nil || (down(n) && !m.Job()) || drained(n)) {
+		if n := v.Node(t.NodeID); m.PerNode() && (n == nil || (down(n) && !m.Job()) || isEmptied(v, n)) {
 			r.Fatalf("task %s of %s is on a node that must not have one: %+v\n%+v", t.ID, s.ID, n, t)
 		}
 		if m.Job() && (t.Iteration != s.JobStatus.JobIteration.Index || completed[t.Place()]) {

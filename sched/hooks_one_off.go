@@ -39,12 +39,3 @@ func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
 	c.DesiredState = swarm.TaskStateComplete
 	h.draft.put(&c)
 }
-
-// isLeftAlone reports whether a tool has lost its network, because the task beside which it runs has ended.
-func (b *board) isLeftAlone(t *state.Task) bool {
-	if t.Beside == "" {
-		return false
-	}
-	other := b.tasks[t.Beside]
-	return other == nil || state.Terminal(other.Status.State)
-}

@@ -110,7 +110,7 @@ func TestOtherFields(t *testing.T) {
 		{swarm.SecretSpec{}, `Name Labels Data Driver Templating`},
 		{swarm.ConfigSpec{}, `Name Labels Data Templating`},
 		{state.Hook{}, `Command Entrypoint Image User WorkingDir Environment`},
-		{api.OneOffSpec{}, `Command Entrypoint Image User WorkingDir Environment TTY Timeout`},
+		{api.OneOffSpec{}, `Command Entrypoint Image User WorkingDir Environment TTY Timeout Beside Volumes Node`},
 		{container.ExecOptions{}, `User Privileged Tty ConsoleSize AttachStdin AttachStderr AttachStdout DetachKeys Env
 			WorkingDir Cmd Detach`},
 		{api.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial ClosesPorts`},
