@@ -141,6 +141,10 @@ func (d *daemon) Down(ctx context.Context) error { return d.downWithin(ctx, leav
 
 // downWithin is Down with a limit on the wait for volumes that are moving.
 func (d *daemon) downWithin(ctx context.Context, moveTime time.Duration) error {
+	if err := d.noteRestarts(ctx); err != nil {
+		d.cfg.Logger.Warn("note the containers with a restart policy: they will stay stopped", "err", err)
+	}
+
 	if m := d.membership(); m != nil {
 		return m.leaver.Down(ctx, moveTime)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,13 +18,17 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/node/leave"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/durable"
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// restartFile, in the engine's directory, lists the containers with a restart policy that were stopped for a shutdown.
+// restartFile, in the engine's directory, lists the containers with a restart policy that were stopped with the node.
 // The node has to start them again, because the engine assumes that their user stopped them.
 const restartFile = "restart"
+
+// restartPatience is how long those containers wait for their networks.
+const restartPatience = time.Hour
 
 // downAtShutdown returns a context that ends after ctx. If the machine is shutting down then, the node first stops the
 // containers of its built-in engine, as `meshswarm down` does, because systemd would kill them. A node with another
@@ -50,7 +55,7 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 		if m != nil {
 			m.leaver.Sets.Stopping() // first of all: the node may have only moments to rule out a failover to old data
 		}
-		if err := errors.Join(d.noteRestarts(later), d.downWithin(later, leave.ShutdownMoveTime)); err != nil {
+		if err := d.downWithin(later, leave.ShutdownMoveTime); err != nil {
 			d.cfg.Logger.Warn("stop the containers", "err", err)
 		}
 	})
@@ -75,15 +80,33 @@ func (d *daemon) noteRestarts(ctx context.Context) error {
 	return durable.WriteFile(filepath.Join(d.cfg.DataDir, datadir.Engine, restartFile), []byte(strings.Join(ids, "\n")))
 }
 
-// restartNoted starts the containers of restartFile.
+// restartNoted starts the containers of restartFile. Those in the swarm's networks need the node's API, which refuses
+// them until the node has reached a leader.
 func (d *daemon) restartNoted(ctx context.Context) {
 	path := filepath.Join(d.cfg.DataDir, datadir.Engine, restartFile)
-	ids, _ := os.ReadFile(path) // most starts find none
-	for id := range strings.FieldsSeq(string(ids)) {
-		if err := d.engine.ContainerStart(ctx, id, container.StartOptions{}); ctx.Err() != nil {
+	text, _ := os.ReadFile(path) // most starts find none
+	waiting := strings.Fields(string(text))
+	node, err := d.api.Client()
+	if err != nil || len(waiting) == 0 {
+		return
+	}
+
+	deadline := time.Now().Add(restartPatience)
+	for attempt := 0; len(waiting) > 0; attempt++ {
+		waiting = slices.DeleteFunc(waiting, func(id string) bool {
+			err := node.ContainerStart(ctx, id, container.StartOptions{})
+			if ctx.Err() != nil || (cerrdefs.IsConflict(err) && time.Now().Before(deadline)) {
+				return false
+			}
+			if err != nil {
+				d.cfg.Logger.Warn("start a container that was stopped with the node", "container", id, "err", err)
+			}
+			return true
+		})
+
+		backoff := ctxtime.Backoff{First: 100 * time.Millisecond, Max: 5 * time.Second}
+		if len(waiting) > 0 && ctxtime.Sleep(ctx, backoff.Pause(attempt)) != nil {
 			return
-		} else if err != nil {
-			d.cfg.Logger.Warn("start a container after the machine's shutdown", "container", id, "err", err)
 		}
 	}
 	_ = os.Remove(path)

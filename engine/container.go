@@ -81,6 +81,8 @@ type ctr struct {
 	build   bool
 	clients int // how many are attached and wait for the next start
 	health  *container.Health
+	// lastHealth has the checks of its last run.
+	lastHealth *container.Health
 	// warning is what is wrong with it although it runs.
 	warning string
 	// lostProcess is when the memory limit last killed one of its processes while the container kept running.
@@ -227,6 +229,10 @@ func (c *ctr) stateLocked() *container.State {
 	}
 	if c.Running && c.health == nil && c.hasCheck() { // the checks begin a moment after the start
 		s.Health = &container.Health{Status: container.Starting}
+	}
+	if !c.Running && c.lastHealth != nil { // in Docker, no stopped container is healthy
+		s.Health = new(*c.lastHealth)
+		s.Health.Status = container.Unhealthy
 	}
 	switch {
 	case c.Paused:

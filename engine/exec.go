@@ -126,6 +126,9 @@ func (e *execs) ContainerExecStart(ctx context.Context, id string, o backend.Exe
 	if detached {
 		ctx = e.table.base
 	}
+	if !x.options.AttachStdin {
+		o.Stdin = nil
+	}
 	runs, done := make(chan struct{}), make(chan error, 1)
 	go func() {
 		code, err := e.run(ctx, x, o, func() { close(runs) })

@@ -157,6 +157,14 @@ func TestRequests(t *testing.T) {
 			t.Errorf("%s: %d %s", query, code, out)
 		}
 	}
+	for request, want := range map[string]int{
+		"DELETE /networks/gone": 404, "POST /networks/gone/connect": 404, "POST /networks/gone/disconnect": 404,
+		"DELETE /networks/host": 501,
+	} {
+		if code, out := s.ask(request, "{}"); code != want {
+			t.Errorf("%s: %d %s", request, code, out)
+		}
+	}
 	for body, want := range map[string]int{
 		`{"RestartPolicy": {"Name": "always"}, "Devices": [], "PidsLimit": 0}`: 200,
 		`{"CpusetCpus": "0"}`: 501, `{"MemoryReservation": 9999999}`: 501, `{"RestartPolicy": {"Name": "x"}}`: 400,

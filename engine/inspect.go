@@ -46,6 +46,8 @@ func (in *inspector) ContainerInspect(
 		path, args = args[0], args[1:]
 	}
 	host, driver := *c.HostConfig, in.runtimes.of(c).driver()
+	config := *c.Config
+	config.Hostname = in.table.hostnameLocked(c)
 	return &container.InspectResponse{
 		ContainerJSONBase: &container.ContainerJSONBase{
 			ID: c.ID, Created: stamp(c.Created), Path: path, Args: args, State: c.stateLocked(), Image: c.Image,
@@ -55,7 +57,7 @@ func (in *inspector) ContainerInspect(
 			GraphDriver:    storage.DriverData{Name: driver, Data: map[string]string{}},
 		},
 		Mounts:          c.Mounts,
-		Config:          c.Config,
+		Config:          &config,
 		NetworkSettings: &container.NetworkSettings{Networks: c.networks()},
 	}, nil
 }

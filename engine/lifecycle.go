@@ -169,7 +169,7 @@ func (l *lifecycle) ended(c *ctr, exit shim.Exit) {
 		c.Exit.Error = c.blameUsers()
 	}
 	c.Running, c.Paused = false, false
-	c.health = nil
+	c.lastHealth, c.health = c.health, nil
 	c.warning = ""
 	c.lostProcess = time.Time{}
 	mayRestart := !c.removed && !c.Stopped && c.Pid != 0

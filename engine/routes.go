@@ -96,6 +96,13 @@ func (networkRoutes) Routes() []router.Route {
 		}
 		return httputils.WriteJSON(w, http.StatusOK, all[i])
 	}
+	change := func(_ context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string) error {
+		if !slices.ContainsFunc(all, func(n network.Inspect) bool { return n.Name == vars["id"] }) {
+			return errdefs.NotFound(fmt.Errorf("network %s not found", vars["id"]))
+		}
+		notServed(w, req)
+		return nil
+	}
 	prune := func(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 		return httputils.WriteJSON(w, http.StatusOK, network.PruneReport{NetworksDeleted: []string{}})
 	}
@@ -111,6 +118,9 @@ func (networkRoutes) Routes() []router.Route {
 		router.NewGetRoute("/networks/", list),
 		router.NewGetRoute("/networks/{id:.*}", inspect),
 		router.NewPostRoute("/networks/prune", prune),
+		router.NewPostRoute("/networks/{id:.*}/connect", change),
+		router.NewPostRoute("/networks/{id:.*}/disconnect", change),
+		router.NewDeleteRoute("/networks/{id:.*}", change),
 		router.NewGetRoute("/plugins", plugins),
 		router.NewGetRoute("/plugins/{name:.*}/json", plugin),
 	}

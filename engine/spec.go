@@ -133,6 +133,9 @@ func (l *launcher) writeBundle(c *ctr, s *shim.Spec) error {
 		s.Unit = fmt.Sprintf("meshswarm-%s-%s.scope", s.ID, newID()[:8]) // the last start's may still be there
 	}
 	o.Mounts = append(o.Mounts, containerMounts(c, s, runtime == nil)...)
+	if err := l.applyVolumeOptions(c, o.Mounts); err != nil {
+		return err
+	}
 	if runtime == nil {
 		err = l.configureGVisor(c, files, s, o)
 	} else {
@@ -177,12 +180,18 @@ func (l *launcher) ociSpec(c *ctr, files fs.FS) (*specs.Spec, error) {
 
 // hostname is the container's, or that of the container whose network it has.
 func (t *containerTable) hostname(c *ctr) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.hostnameLocked(c)
+}
+
+func (t *containerTable) hostnameLocked(c *ctr) string {
 	if c.Config.Hostname != "" {
 		return c.Config.Hostname
 	}
 	if n := c.HostConfig.NetworkMode; n.IsContainer() {
-		if other, err := t.find(n.ConnectedContainer()); err == nil {
-			return t.hostname(other)
+		if other, err := t.findLocked(n.ConnectedContainer()); err == nil && other != c {
+			return t.hostnameLocked(other)
 		}
 	}
 	if c.HostConfig.NetworkMode.IsHost() {

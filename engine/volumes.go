@@ -58,6 +58,8 @@ type volumeRecord struct {
 	Labels    map[string]string `json:"labels,omitempty"`
 	Options   map[string]string `json:"options,omitempty"`
 	Anonymous bool              `json:"anonymous,omitempty"`
+	// Private: it is a tmpfs with a limit, which only one container at a time can have.
+	Private bool `json:"private,omitempty"`
 	// Filled is in stored records of 0.3 or earlier, if the volume had a container. Its services may rely on its owner
 	// and mode, so an empty directory of an image does not change those.
 	Filled bool `json:"filled,omitempty"`
@@ -71,16 +73,6 @@ type volumeRecord struct {
 	Owner *owner `json:"owner,omitempty"`
 	// Users are the IDs of containers that mount it. Those in the file may be out of date.
 	Users []string `json:"users,omitempty"`
-}
-
-// memoryDir returns a directory in memory that belongs to an engine with this directory.
-func memoryDir(dir string) string {
-	name := "meshswarm-" + strings.Trim(strings.ReplaceAll(dir, "/", "-"), "-")
-	return filepath.Join("/dev/shm", name[max(0, len(name)-200):])
-}
-
-func inMemory(r volumeRecord) bool {
-	return r.Options["type"] == "tmpfs" || r.Options["type"] == "ramfs"
 }
 
 func (v *volumes) dataDir(r volumeRecord) string {
@@ -103,10 +95,11 @@ func (v *volumes) createLocked(r volumeRecord, driver string) (*vol, error) {
 		return nil, errdefs.InvalidParameter(fmt.Errorf("%q includes invalid characters for a local volume name, only "+
 			"[a-zA-Z0-9][a-zA-Z0-9_.-] are allowed", r.Name))
 	}
-	if len(r.Options) > 0 && !inMemory(r) {
-		return nil, errdefs.NotImplemented(errors.New("the built-in container engine mounts no file systems: of the " +
-			"options of volumes it has type=tmpfs only. Mount the file system yourself, and use a bind mount"))
+	options, err := parseVolumeOptions(r)
+	if err != nil {
+		return nil, err
 	}
+	r.Private = options.limit != ""
 	x := &vol{volumeRecord: r, dir: v.dataDir(r)}
 	x.Created, x.RealOwners = time.Now().UTC(), v.realOwners
 	if err := os.MkdirAll(filepath.Join(v.dir, r.Name), 0o711); err != nil {
@@ -145,10 +138,8 @@ func (v *volumes) makeDir(x *vol) error {
 	if !ours || !info.IsDir() || info.Mode().Perm() != 0o700 {
 		return fmt.Errorf("%s does not belong to this account alone: remove it", v.memory)
 	}
-	mode := uint32(0o1777) // as for a new tmpfs
-	_, given, _ := strings.Cut(x.Options["o"], "mode=")
-	_, _ = fmt.Sscanf(given, "%o", &mode)
-	return makeDirs(x.dir, mode)
+	options, _ := parseVolumeOptions(x.volumeRecord) // a stored volume may have any
+	return makeDirs(x.dir, options.mode)
 }
 
 // makeDirs is os.MkdirAll for directories that containers see: the node's umask does not count.

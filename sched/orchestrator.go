@@ -85,7 +85,7 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	case scheduled:
 		o.runs.retire(s, places)
 	case m.Job():
-		o.scaler.removeEarlierIterations(s, places)
+		o.scaler.endEarlierIterations(s, places)
 	case o.updater.watch(s, places):
 		return // the spec has changed
 	}
@@ -98,6 +98,7 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	case s.service.PreStart != nil && s.service.PreStart.Before == 0: // no spec may run yet
 	case s.awaitsHooks() && s.hasStoppedTasks(): // see resume
 	case m == state.ModeReplicated:
+		o.updater.beginWithoutTasks(s)
 		o.scaler.scale(s, places)
 	case m == state.ModeReplicatedJob:
 		o.scaler.fillJob(s)

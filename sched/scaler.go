@@ -77,12 +77,20 @@ func (sc *scaler) fillJob(s *serviceInfo) {
 	}
 }
 
-// removeEarlierIterations removes the tasks of a job's earlier iterations.
-func (sc *scaler) removeEarlierIterations(s *serviceInfo, places []state.Place) {
+// endEarlierIterations removes the tasks of a job's earlier iterations. Those of a replicated job that have ended stay
+// as history, with their logs.
+func (sc *scaler) endEarlierIterations(s *serviceInfo, places []state.Place) {
+	keepsHistory := s.service.Mode() == state.ModeReplicatedJob && sc.b.history(s) != 0
 	for _, p := range places {
 		for _, t := range s.tasksIn(p) {
-			if t.Iteration != s.iteration() {
-				sc.draft.together()
+			if t.Iteration == s.iteration() {
+				continue
+			}
+
+			sc.draft.together()
+			if keepsHistory && state.Terminal(t.Status.State) {
+				sc.draft.setDesired(t, swarm.TaskStateShutdown)
+			} else {
 				sc.draft.setDesired(t, swarm.TaskStateRemove)
 			}
 		}

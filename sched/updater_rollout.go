@@ -146,6 +146,20 @@ func (u *updater) begin(s *serviceInfo, r *rollout) {
 	u.log.Info("update started", "service", s.id)
 }
 
+// beginWithoutTasks gives a status to an update that was stored before the service got its first task. No task will
+// be out of date, but clients wait for the status.
+func (u *updater) beginWithoutTasks(s *serviceInfo) {
+	now, before := s.service, s.service.PreviousSpec
+	if len(s.places) > 0 || now.UpdateStatus != nil || before == nil || replicas(now) == 0 {
+		return
+	}
+
+	hadReplicas := replicas(&state.Service{Spec: *before}) > 0
+	if hadReplicas && !state.SameJSON(before.TaskTemplate, now.Spec.TaskTemplate) {
+		u.begin(s, newRollout(s))
+	}
+}
+
 // resume determines the progress of an update that an earlier leader started. In each place, the update's task is the
 // first one with the new spec after one with another spec, or the very first if there is no history. It returns the
 // last failed task, or "".

@@ -37,6 +37,8 @@ type shownContainer struct {
 	publishAddr   string             // the address of ports for which the service's labels set none
 	labels        map[string]string
 	sysctls       map[string]string
+	dns           *swarm.DNSConfig
+	hosts         []string // as NAME:ADDRESS
 	// innerMounts are the targets of the mounts that meshswarm adds to a task's container.
 	innerMounts []string
 	// attached is set for a container that a user has created.
@@ -95,6 +97,13 @@ func newShownContainer(a *state.Assignments, labels map[string]string, running b
 		networks:      map[string]*network.EndpointSettings{},
 		sysctls:       t.Spec.ContainerSpec.Sysctls,
 		innerMounts:   innerMounts(t.Spec.ContainerSpec),
+		dns:           t.Spec.ContainerSpec.DNSConfig,
+	}
+	for _, line := range t.Spec.ContainerSpec.Hosts { // as in /etc/hosts
+		words := strings.Fields(line)
+		for i := 1; i < len(words); i++ {
+			f.hosts = append(f.hosts, words[i]+":"+words[0])
+		}
 	}
 	for _, at := range t.Task.Networks {
 		f.networks[a.Networks[at.NetworkID].Name] = endpoint(a, &t.Task, at, running)
@@ -116,12 +125,15 @@ func newShownAttached(a *state.Assignments, id string, now connection) *shownCon
 		ports:         c.Ports,
 		labels:        c.PublishAt,
 		sysctls:       c.Sysctls,
+		dns:           c.DNS,
+		hosts:         c.Hosts,
 	}
 	for _, n := range slices.Concat(c.Networks, c.Local) {
 		f.networkMode = cmp.Or(f.networkMode, n.Name)
 		f.networks[n.Name] = &network.EndpointSettings{
-			NetworkID: n.ID,
-			Aliases:   append(slices.Clone(n.Aliases), shownID[:min(hostnameLen, len(shownID))]),
+			NetworkID:  n.ID,
+			IPAMConfig: requestedAddrs(n.Addrs),
+			Aliases:    append(slices.Clone(n.Aliases), shownID[:min(hostnameLen, len(shownID))]),
 		}
 	}
 	f.networkMode = cmp.Or(f.networkMode, network.NetworkNone)
@@ -131,13 +143,29 @@ func newShownAttached(a *state.Assignments, id string, now connection) *shownCon
 		}
 		for _, n := range c.Networks {
 			if at, ok := control.Attachment(&t.Task, n.ID); ok {
-				aliases := f.networks[n.Name].Aliases
-				f.networks[n.Name] = endpoint(a, &t.Task, at, true)
-				f.networks[n.Name].Aliases = aliases
+				requested, now := f.networks[n.Name], endpoint(a, &t.Task, at, true)
+				now.Aliases, now.IPAMConfig = requested.Aliases, requested.IPAMConfig
+				f.networks[n.Name] = now
 			}
 		}
 	}
 	return f
+}
+
+// requestedAddrs returns the fixed addresses of a container in a network; nil if it has none.
+func requestedAddrs(addrs []netip.Addr) *network.EndpointIPAMConfig {
+	if len(addrs) == 0 {
+		return nil
+	}
+	var out network.EndpointIPAMConfig
+	for _, a := range addrs {
+		if a.Is4() {
+			out.IPv4Address = a.String()
+		} else {
+			out.IPv6Address = a.String()
+		}
+	}
+	return &out
 }
 
 // endpoint returns a task's attachment to a network, with its addresses if the container runs.
@@ -235,6 +263,12 @@ func (c *shownContainer) inspect(o jsonObject) error {
 			return err
 		}
 		host := map[string]any{"NetworkMode": c.networkMode, "PortBindings": c.portMap(nil)}
+		if len(c.hosts) > 0 {
+			host["ExtraHosts"] = c.hosts
+		}
+		if d := c.dns; d != nil {
+			host["Dns"], host["DnsOptions"], host["DnsSearch"] = d.Nameservers, d.Options, d.Search
+		}
 		if err := o.merge("HostConfig", host); err != nil {
 			return err
 		}
@@ -256,22 +290,16 @@ func (c *shownContainer) addJoined(o jsonObject) error {
 	return o.merge("NetworkSettings", map[string]any{"Networks": all})
 }
 
-// inspectAttached shows the settings that were moved from an attached container to its sandbox as the container's own.
+// inspectAttached shows the host name that was moved from an attached container to its sandbox as the container's own.
 func (c *shownContainer) inspectAttached(o jsonObject) error {
 	if c.attached == nil {
 		return nil
 	}
-	a := c.attached.Attached
-	host, config := map[string]any{"ExtraHosts": a.Hosts}, map[string]any{}
-	if d := a.DNS; d != nil {
-		host["Dns"] = d.Nameservers
-		host["DnsOptions"] = d.Options
-		host["DnsSearch"] = d.Search
+	config := map[string]any{}
+	if name := c.attached.Attached.Hostname; name != "" {
+		config["Hostname"] = name
 	}
-	if a.Hostname != "" {
-		config["Hostname"] = a.Hostname
-	}
-	return errors.Join(o.merge("HostConfig", host), o.merge("Config", config), c.showID(o))
+	return errors.Join(o.merge("Config", config), c.showID(o))
 }
 
 // showID shows a recreated container under its original ID, which clients keep using.

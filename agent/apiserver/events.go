@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"sync"
 	"time"
 
@@ -25,17 +26,9 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err := httputils.ParseForm(r); err != nil {
 		return err
 	}
-	since, err := dockertime.Parse(r.Form.Get("since"), s.cfg.Now())
+	since, until, err := eventTimes(r.Form, s.cfg.Now())
 	if err != nil {
-		return apierr.Invalid("%w", err)
-	}
-	until, err := dockertime.Parse(r.Form.Get("until"), s.cfg.Now())
-	if err != nil {
-		return apierr.Invalid("%w", err)
-	}
-	if !until.IsZero() && until.Before(since) {
-		return apierr.Invalid("`since` time (%s) cannot be after `until` time (%s)", r.Form.Get("since"),
-			r.Form.Get("until"))
+		return err
 	}
 	f, err := filters.FromJSON(r.Form.Get("filters"))
 	if err != nil {
@@ -59,9 +52,13 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 		copyResponse(w, resp)
 		return nil
 	}
+	connections, err := s.containers.connectionEvents(ctx, version, r.Form, f)
+	if err != nil {
+		return err
+	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusOK)
-	out := &eventWriter{w: w, rc: http.NewResponseController(w), failed: cancel, own: includesSandboxes(f)}
+	out := &eventWriter{w: w, rc: http.NewResponseController(w), failed: cancel}
 	_ = out.rc.Flush()
 	ours := func(e events.Message) {
 		at := time.Unix(0, e.TimeNano)
@@ -81,7 +78,16 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	}
 	// The engine ends the stream: it gets the same until.
 	done := make(chan error, 1)
-	go func() { done <- out.copy(resp.Body, s.containers.connections.showFirstIDs) }()
+	go func() {
+		var copying sync.WaitGroup
+		copying.Go(func() { connections(ours) })
+		err := out.copy(resp.Body, s.containers.showEvents(ctx, f))
+		if until.IsZero() {
+			cancel()
+		}
+		copying.Wait()
+		done <- err
+	}()
 	for {
 		select {
 		case e, ok := <-news:
@@ -94,6 +100,32 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 		case <-done:
 			return nil
 		}
+	}
+}
+
+// eventTimes returns the parameters since and until. Each is zero if it is missing.
+func eventTimes(form url.Values, now time.Time) (since, until time.Time, err error) {
+	if since, err = dockertime.Parse(form.Get("since"), now); err != nil {
+		return since, until, apierr.Invalid("%w", err)
+	}
+	if until, err = dockertime.Parse(form.Get("until"), now); err != nil {
+		return since, until, apierr.Invalid("%w", err)
+	}
+	if !until.IsZero() && until.Before(since) {
+		err = apierr.Invalid("`since` time (%s) cannot be after `until` time (%s)", form.Get("since"),
+			form.Get("until"))
+	}
+	return since, until, err
+}
+
+// showEvents returns the function that turns an event of the engine into what a client with these filters gets.
+func (s *containerServer) showEvents(ctx context.Context, f filters.Args) func(event []byte) []byte {
+	hides := !includesSandboxes(f)
+	return func(event []byte) []byte {
+		if hides && s.ofSandbox(ctx, event) {
+			return nil
+		}
+		return s.connections.showFirstIDs(event)
 	}
 }
 
@@ -111,7 +143,6 @@ type eventWriter struct {
 	w      io.Writer
 	rc     *http.ResponseController
 	failed func() // called when the client has left
-	own    bool   // include events of sandboxes
 }
 
 func (e *eventWriter) write(event []byte) {
@@ -126,6 +157,7 @@ func (e *eventWriter) write(event []byte) {
 	}
 }
 
+// copy writes the events of a stream as show returns them. It leaves out those for which that returns nil.
 func (e *eventWriter) copy(r io.Reader, show func([]byte) []byte) error {
 	for in := json.NewDecoder(r); ; {
 		var event json.RawMessage
@@ -135,16 +167,8 @@ func (e *eventWriter) copy(r io.Reader, show func([]byte) []byte) error {
 			}
 			return err
 		}
-		if e.own || !ofSandbox(event) {
-			e.write(show(event))
+		if shown := show(event); shown != nil {
+			e.write(shown)
 		}
 	}
-}
-
-func ofSandbox(event []byte) bool {
-	var e events.Message
-	if json.Unmarshal(event, &e) != nil {
-		return false
-	}
-	return e.Actor.Attributes[state.LabelSandbox] != ""
 }

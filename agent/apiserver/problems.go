@@ -21,12 +21,17 @@ import (
 func SwarmReader(s *Server) func(context.Context) (health.Swarm, error) {
 	self := loopback{s}
 	return func(ctx context.Context) (health.Swarm, error) {
-		node, err := client.NewClientWithOpts(client.WithHTTPClient(&http.Client{Transport: self}))
+		node, err := s.Client()
 		if err != nil {
 			return health.Swarm{}, err
 		}
 		return health.Read(ctx, storeLists{s.backend}, api.Client{Node: node, Send: self.RoundTrip}, nil)
 	}
+}
+
+// Client returns a client of the server for this process. It cannot stream.
+func (s *Server) Client() (*client.Client, error) {
+	return client.NewClientWithOpts(client.WithHTTPClient(&http.Client{Transport: loopback{s}}))
 }
 
 // loopback passes requests from this process straight to a server's handlers. It buffers answers, so it cannot stream.

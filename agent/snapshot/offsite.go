@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -97,10 +98,21 @@ func (o *OffSite) Fingerprint() string {
 	settings := []string{o.place}
 	if b, ok := o.backend.(*bucket); ok {
 		settings = append(settings, b.region, b.credentials.AccessKeyID, b.credentials.SecretAccessKey)
+		if b.inHost {
+			settings = append(settings, "virtual")
+		}
 	} else {
 		settings[0] = path.Clean(o.place)
 	}
 	return hex.EncodeToString(o.derive("fingerprint "+strings.Join(settings, "\n"), sha256.Size))
+}
+
+// CheckLasting returns an error if the store's credentials will expire, so that a swarm cannot rely on them.
+func (o *OffSite) CheckLasting() error {
+	if o.settings["session-token"] != "" {
+		return errors.New("credentials with a session-token expire, and backups would then stop: use a lasting key")
+	}
+	return nil
 }
 
 // SameKey reports whether the files of two stores have the same key.

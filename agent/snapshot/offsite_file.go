@@ -14,7 +14,7 @@ import (
 )
 
 var offSiteSettings = []string{"key", "directory", "endpoint", "bucket", "prefix", "region", "access-key-id",
-	"secret-access-key"}
+	"secret-access-key", "session-token", "addressing"}
 
 // ErrKey is the error for a store's file without a valid key. It does not advise making one: the user may be in the
 // middle of a restore.

@@ -19,6 +19,8 @@ import (
 	"net/url"
 	"path"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -29,9 +31,11 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
-// bucket is the backend for S3. It uses five kinds of request, and path-style addresses.
+// bucket is the backend for S3. It uses five kinds of request.
 type bucket struct {
+	// url has the bucket's name as its path. With inHost, requests have it in the host name instead.
 	url            *url.URL
+	inHost         bool
 	prefix, region string
 	credentials    aws.Credentials
 	signer         *signer.Signer
@@ -65,8 +69,15 @@ func newBucket(set map[string]string) (*bucket, error) {
 		}
 	}
 	u, err := url.Parse(set["endpoint"])
+	if err == nil && u.Host != "" && strings.Trim(u.Path, "/") != "" {
+		return nil, errors.New("endpoint must be https://HOST[:PORT], without a path: the bucket's name belongs in " +
+			"the setting bucket, and a folder in prefix")
+	}
 	if err != nil || !isEndpoint(u) {
 		return nil, errors.New("endpoint must be https://HOST[:PORT] or http://HOST[:PORT]")
+	}
+	if style := set["addressing"]; style != "" && style != "path" && style != "virtual" {
+		return nil, errors.New("addressing must be path or virtual")
 	}
 	prefix := strings.Trim(set["prefix"], "/")
 	isValidBucket := plainPath.MatchString(set["bucket"]) && !strings.Contains(set["bucket"], "/")
@@ -78,9 +89,13 @@ func newBucket(set map[string]string) (*bucket, error) {
 		prefix += "/"
 	}
 	return &bucket{url: &url.URL{Scheme: u.Scheme, Host: u.Host, Path: "/" + set["bucket"]}, prefix: prefix,
-		region:      cmp.Or(set["region"], "us-east-1"),
-		credentials: aws.Credentials{AccessKeyID: set["access-key-id"], SecretAccessKey: set["secret-access-key"]},
-		signer:      signer.NewSigner(func(o *signer.SignerOptions) { o.DisableURIPathEscaping = true })}, nil
+		inHost: set["addressing"] == "virtual",
+		region: cmp.Or(set["region"], "us-east-1"),
+		credentials: aws.Credentials{
+			AccessKeyID: set["access-key-id"], SecretAccessKey: set["secret-access-key"],
+			SessionToken: set["session-token"],
+		},
+		signer: signer.NewSigner(func(o *signer.SignerOptions) { o.DisableURIPathEscaping = true })}, nil
 }
 
 // s3Error is a refusal of the server. A redirect has the right Endpoint, and maybe the region.
@@ -88,6 +103,8 @@ type s3Error struct {
 	status                  int
 	Code, Message, Endpoint string
 	region                  string
+	location                string // of a redirect
+	retryAfter              time.Duration
 }
 
 func (e *s3Error) Error() string {
@@ -130,13 +147,21 @@ func (b *bucket) do(ctx context.Context, method string, u *url.URL, header http.
 		case attempt >= 3, errors.Is(err, ErrStalled):
 			return nil, err
 		}
+
+		pause := ctxtime.Backoff{First: retryDelay, Max: maxRetryDelay}.Pause(attempt)
+		if e, refused := errors.AsType[*s3Error](err); refused {
+			pause = max(pause, min(e.retryAfter, maxRetryDelay))
+		}
 		select {
-		case <-time.After(ctxtime.Backoff{First: retryDelay, Max: maxRetryDelay}.Pause(attempt)):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 }
+
+// wantBucketInHost has the error codes of providers that refuse the bucket's name in the path.
+var wantBucketInHost = []string{"VirtualHostDomainRequired", "SecondLevelDomainForbidden", "PathStyleDomainForbidden"}
 
 // remedy returns advice to append to an error, if the answer to a request for u suggests a wrong endpoint or region.
 func (b *bucket) remedy(err error, u *url.URL) (text string) {
@@ -148,6 +173,10 @@ func (b *bucket) remedy(err error, u *url.URL) (text string) {
 	listsAtBucketHost := u.Path == b.url.Path && strings.HasPrefix(u.Host, name)
 	switch {
 	case !refused:
+	case !b.inHost && slices.Contains(wantBucketInHost, e.Code):
+		text = "; in the store's file, write addressing=virtual"
+	case b.url.Scheme == "http" && strings.HasPrefix(e.location, "https://"):
+		text = "; in the store's file, write the endpoint with https://"
 	case e.Endpoint != "":
 		text = "; in the store's file, " + endpoint(e.Endpoint)
 		if e.region != "" {
@@ -162,10 +191,21 @@ func (b *bucket) remedy(err error, u *url.URL) (text string) {
 	return text
 }
 
+// address returns where the request for a URL below b.url goes.
+func (b *bucket) address(u *url.URL) string {
+	if !b.inHost {
+		return u.String()
+	}
+	moved := *u
+	moved.Host = path.Base(b.url.Path) + "." + u.Host
+	moved.Path = cmp.Or(strings.TrimPrefix(u.Path, b.url.Path), "/")
+	return moved.String()
+}
+
 func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http.Header, body []byte) ([]byte, error) {
 	ctx, dog := watch(ctx)
 	defer dog.stop()
-	req, err := http.NewRequestWithContext(ctx, method, u.String(), nil)
+	req, err := http.NewRequestWithContext(ctx, method, b.address(u), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +237,11 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http
 	answer := buffer.Bytes()
 
 	if resp.StatusCode/100 != 2 {
-		refusal := &s3Error{status: resp.StatusCode, region: resp.Header.Get("X-Amz-Bucket-Region")}
+		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // most answers have none
+		refusal := &s3Error{
+			status: resp.StatusCode, region: resp.Header.Get("X-Amz-Bucket-Region"),
+			location: resp.Header.Get("Location"), retryAfter: time.Duration(seconds) * time.Second,
+		}
 		xml.Unmarshal(answer, refusal) // without it the status has to do
 		return nil, refusal
 	}

@@ -108,7 +108,9 @@ func TestWrongEndpointGetsRemedy(t *testing.T) {
 			w.Header().Set("X-Amz-Bucket-Region", "eu-1")
 			return refuse(301, "")(w, r)
 		}, "write region=eu-1 and the endpoint of that region"},
-		"the bucket in the host":   {"copies.s3.eu-1.example", noKey, "write endpoint=https://s3.eu-1.example"},
+		"the bucket in the host": {"copies.s3.eu-1.example", noKey, "write endpoint=https://s3.eu-1.example"},
+		"no path style": {"s3.example", refuse(403, "<Code>SecondLevelDomainForbidden</Code>"),
+			"addressing=virtual"},
 		"another host":             {"s3.example", noKey, "404 NoSuchKey"},
 		"a host named like bucket": {"copies.example", refuse(403, "<Code>InvalidAccessKeyId</Code>"), "KeyId"},
 	} {
@@ -119,6 +121,48 @@ func TestWrongEndpointGetsRemedy(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBucketInHostWithToken(t *testing.T) {
+	var got []string
+	fakeS3(func(w http.ResponseWriter, r *http.Request) error {
+		got = append(got, fmt.Sprint(r.Host, r.URL.Path, " ", r.Header.Get("X-Amz-Copy-Source"), " ",
+			r.Header.Get("X-Amz-Security-Token")))
+		_, err := fmt.Fprint(w, "<ListBucketResult/>")
+		return err
+	}).bucket(t, "s3.example")
+	o, err := ParseOffSite([]byte(snapshottest.Key + "endpoint=https://s3.example\nbucket=copies\nprefix=p\n" +
+		"access-key-id=a\nsecret-access-key=s\naddressing=virtual\nsession-token=brief"))
+	check(t, err)
+
+	check(t, o.backend.clone(t.Context(), "a", "b"))
+	_, err = o.backend.list(t.Context(), "")
+	check(t, err)
+	want := "copies.s3.example/p/b /copies/p/a brief; copies.s3.example/  brief"
+	if strings.Join(got, "; ") != want || o.String() != "https://s3.example/copies/p/" {
+		t.Errorf("store %s got the requests %q", o, got)
+	}
+	if o.CheckLasting() == nil {
+		t.Error("a swarm could rely on temporary credentials")
+	}
+}
+
+func TestRetryAfter(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		requests := 0
+		b := fakeS3(func(w http.ResponseWriter, _ *http.Request) error {
+			requests++
+			if time.Since(began) < 7*time.Second {
+				w.Header().Set("Retry-After", "7")
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+			return nil
+		}).bucket(t, "s3.example")
+		if err := b.put(t.Context(), "a", nil); err != nil || requests != 2 {
+			t.Errorf("%d requests: %v", requests, err)
+		}
+	})
 }
 
 // TestPatience has a store that answers once, and then fails for some time.

@@ -220,7 +220,11 @@ func (r *runner) setWithError(ctx context.Context, to swarm.TaskState, text stri
 		level = slog.LevelInfo
 	}
 	if r.log.Enabled(ctx, level) { // both texts may quote the task's command or its output
-		r.log.Log(ctx, level, "task "+reason.Shown(message), "state", to, "err", reason.Shown(failure),
+		what := reason.Shown(message)
+		if terminal(to) && what == "started" { // as in Docker, its status keeps that message
+			what = "ended"
+		}
+		r.log.Log(ctx, level, "task "+what, "state", to, "err", reason.Shown(failure),
 			reason.LogFiltered)
 	}
 	r.publish()

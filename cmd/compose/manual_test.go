@@ -29,6 +29,7 @@ var ownKeys = []tableKey{
 	{"service", webKey}, {"service", copiesKey}, {"service volume", mountKey}, {"service secret", secretEnvKey},
 	{"job", jobDeploy}, {"job", jobTimeout}, {"volume", clusterSpec}, {"top level", safeDeploysKey},
 	{"service", backupKey}, {"service volume", backupKey}, {"service", egressKey}, {"top level", sleepKey},
+	{"secret", certificateKey},
 }
 
 // TestKeysAreDocumented: the table in docs/reference/compose.md lists all keys and no others, with their handling.
@@ -172,6 +173,8 @@ func observedHandling(t *testing.T, file, key string) string {
 	for _, value := range values {
 		with, err := loadWith(key + ": " + value)
 		switch {
+		case err != nil && strings.Contains(err.Error(), "leave out "+key):
+			return keyRefused
 		case err != nil:
 		case with.Services[0].Build != nil && len(with.Services[0].Build.Missing) > 0:
 			return keyRefused

@@ -139,7 +139,11 @@ func (l *load) attachments(name string, s *types.ServiceConfig) []swarm.NetworkA
 	for _, key := range networksOf(s) {
 		one, named := swarm.NetworkAttachmentConfig{Target: l.networkName(key)}, true
 		if c := s.Networks[key]; c != nil {
-			one.Aliases, one.DriverOpts = slices.Clone(c.Aliases), c.DriverOpts
+			if len(c.DriverOpts) > 0 {
+				l.errorAbout([]string{"services", name, "networks", key, "driver_opts"},
+					"networks of the swarm have no driver options for a single service: leave out driver_opts")
+			}
+			one.Aliases = slices.Clone(c.Aliases)
 			named = c.UseServiceNameAlias == nil || *c.UseServiceNameAlias
 			l.noteUnsupportedAttachment(name, key, c)
 		}

@@ -210,7 +210,7 @@ func withIDs(s swarm.ServiceSpec) swarm.ServiceSpec {
 
 // flagWords replaces the flags in the rules' texts by keys of Compose files.
 var flagWords = strings.NewReplacer("--ipv6", "enable_ipv6: true", "--ip-range", "ip_range", "--max-concurrent",
-	"deploy.replicas", "leave out driver-opt", "leave out driver_opts")
+	"deploy.replicas")
 
 // inFiles returns a text of the rules without the API's name for the place, because the error has the line.
 func inFiles(err error, name string) string {

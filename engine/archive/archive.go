@@ -81,6 +81,7 @@ const (
 	Write = "write" // extracts the archive that it reads from standard input, below Path
 	Hold  = "hold"  // does nothing until it is ended, so that others can run in the container
 	Adopt = "adopt" // gives files their recorded owners, and the others to Owner
+	Chown = "chown" // gives Root itself to Owner
 	Size  = "size"  // writes how many bytes all files have
 
 	Layer        = "layer"        // writes Root, the upper directory of an overlay, as an OCI layer
@@ -192,6 +193,8 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		return json.NewEncoder(out).Encode(size)
 	case Adopt:
 		return adopt(ids, *r.Owner)
+	case Chown:
+		return os.Lchown("/", r.Owner.UID, r.Owner.GID)
 	case Hold:
 		ended := make(chan os.Signal, 1)
 		signal.Notify(ended, syscall.SIGTERM)

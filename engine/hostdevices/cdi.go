@@ -93,9 +93,18 @@ func (s *Specs) add(file string, text []byte) error {
 		}
 	}
 	for _, d := range spec.Devices {
-		s.byName[spec.Kind+"="+d.Name] = specDevice{d, spec, file}
+		name, later := spec.Kind+"="+d.Name, specDevice{d, spec, file}
+		if earlier, found := s.byName[name]; !found || later.isCurrent() || !earlier.isCurrent() {
+			s.byName[name] = later
+		}
 	}
 	return nil
+}
+
+// isCurrent reports whether all files of a device exist. The toolkit renews only its own spec after a driver's update.
+func (d specDevice) isCurrent() bool {
+	var e Edits
+	return e.add(d, d.spec.ContainerEdits) == nil && e.add(d, d.ContainerEdits) == nil
 }
 
 // Names returns the names of all devices, as KIND=NAME, sorted.
@@ -267,7 +276,13 @@ func IsBind(m cdi.Mount) bool { return m.Type == "" || m.Type == "bind" || m.Typ
 // stale returns the error for a spec that names a missing file, as after an update of the driver.
 func (d specDevice) stale(path string) error {
 	remedy := "generate it again"
-	if d.spec.Kind == devices.NVIDIA {
+	isOnDemand := strings.HasPrefix(path, "/dev/nvidia-uvm") || path == "/dev/nvidia-modeset" ||
+		path == "/dev/nvidiactl"
+	switch {
+	case isOnDemand: // a new spec would leave it out, and CUDA would fail
+		remedy = "run `sudo nvidia-ctk system create-device-nodes --control-devices --load-kernel-modules`, now and " +
+			"at each boot"
+	case d.spec.Kind == devices.NVIDIA:
 		remedy = "run `" + generate(d.file) + "`"
 	}
 	return blockedError{fmt.Errorf("the CDI spec %s names %s, which is missing: %s", d.file, path, remedy)}

@@ -2,6 +2,7 @@ package hostdevices
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -106,6 +107,26 @@ func TestClosedDeviceIsBlocked(t *testing.T) {
 	err := AsAccount.Check([]File{f}, "rw")
 	if !errors.Is(err, ErrBlocked) || !strings.Contains(err.Error(), "group 54321, and reboot the machine") {
 		t.Error(err)
+	}
+}
+
+func TestMissingFilesOfAGPU(t *testing.T) {
+	const spec = "{kind: nvidia.com/gpu, devices: [{name: '0', containerEdits: {deviceNodes: [{path: %s}]}}]}"
+	for paths, want := range map[string]string{
+		"/dev/nvidia-uvm-absent": "create-device-nodes",
+		"/dev/nvidia99":          "nvidia-ctk cdi generate",
+		"/dev/null /dev/absent":  "<nil>", // a stale spec does not hide a current one
+		"/dev/absent /dev/null":  "<nil>",
+	} {
+		s := ReadSpecs(nil)
+		for path := range strings.FieldsSeq(paths) {
+			if err := s.add("spec.yaml", fmt.Appendf(nil, spec, path)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := s.Edits(s.Names()); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %q", paths, err, want)
+		}
 	}
 }
 

@@ -102,6 +102,8 @@ func connect(ctx context.Context, from source, scopes ...string) (*repository, e
 	}
 	base := http.DefaultTransport.(*http.Transport).Clone()
 	base.TLSClientConfig = tlsConfig
+	// Without pings, HTTP/2 would repeat each request on a connection that has gone silent.
+	base.HTTP2 = &http.HTTP2Config{SendPingTimeout: silence / 3, PingTimeout: silence / 2}
 	if !from.pushes { // send has its own limits
 		base.ResponseHeaderTimeout = silence
 	}
@@ -328,7 +330,7 @@ func (r *repository) part(
 	}
 	defer resp.Body.Close()
 	if at > 0 && resp.StatusCode != http.StatusPartialContent { // it sends everything again
-		if _, err := io.CopyN(io.Discard, resp.Body, at); err != nil {
+		if _, err := io.CopyN(io.Discard, counter{resp.Body, func(int) { quiet.Reset(silence) }}, at); err != nil {
 			return 0, noEOF(err)
 		}
 	}

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -274,5 +277,53 @@ func TestBrokenRegistry(t *testing.T) {
 				t.Errorf("without a listener: %v", err)
 			}
 		})
+	}
+}
+
+// mutedListener has connections that stop sending without closing, as after a lost entry of a NAT.
+type mutedListener struct {
+	net.Listener
+	// Connections up to the number muted are silent.
+	accepted, muted *atomic.Int32
+}
+
+type mutedConn struct {
+	net.Conn
+	number int32
+	muted  *atomic.Int32
+}
+
+func (l mutedListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return mutedConn{c, l.accepted.Add(1), l.muted}, err
+}
+
+func (c mutedConn) Write(b []byte) (int, error) {
+	if c.number <= c.muted.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+func TestSilentHTTP2(t *testing.T) {
+	set(t, &silence, 2*time.Second)
+	var accepted, muted atomic.Int32
+	plain := serve(t, func(h http.Handler) http.Handler { return h })
+	push(t, plain, "shop:1", built(t, runtime.GOARCH, nil))
+
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: plain})
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor == 2 && isRequest(r, http.MethodGet, "/blobs/") {
+			muted.CompareAndSwap(0, accepted.Load())
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	server.Listener, server.EnableHTTP2 = mutedListener{server.Listener, &accepted, &muted}, true
+	server.StartTLS()
+	defer server.Close()
+
+	_, err := open(t).Pull(t.Context(), named(t, server.Listener.Addr().String()+"/shop:1"), PullOptions{}, nil)
+	if err != nil || muted.Load() == 0 {
+		t.Errorf("%d connections were muted: %v", muted.Load(), err)
 	}
 }

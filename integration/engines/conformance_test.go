@@ -65,7 +65,7 @@ func TestConformance(t *testing.T) {
 		false: emulatesUsers(t, engine), true: emulatesUsers(t, "unix://"+peer.Dir+"/d/engine/engine.sock"),
 	}
 	turns := make(chan struct{}, 4) // with more at once, Podman falls behind on two processors
-	for i, c := range conformanceCases {
+	for i, c := range slices.Concat(conformanceCases, apiCases) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			turns <- struct{}{}

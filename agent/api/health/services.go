@@ -154,7 +154,9 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 	var found []Problem
 	moves := followsMove(s.Spec.Name, all.Stats.VolumeSets) // its task waits for that
 	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
-	replicas := slices.DeleteFunc(slices.Clone(tasks), state.IsHook)
+	replicas := slices.DeleteFunc(slices.Clone(tasks), func(t *swarm.Task) bool {
+		return state.IsHook(t) || ofEarlierRun(s, t)
+	})
 	c := count(replicas, status.RunningTasks < status.DesiredTasks, now)
 	if moves && c.waiting != nil && now.Sub(c.waiting.CreatedAt) < slowStart {
 		c.starting, c.waiting = c.waiting, nil
@@ -182,6 +184,14 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 		}
 	}
 	return found
+}
+
+// ofEarlierRun reports whether a task is history of a job that a user has run again.
+func ofEarlierRun(s *swarm.Service, t *swarm.Task) bool {
+	if s.JobStatus == nil || t.JobIteration == nil || state.Scheduled(&s.Spec) {
+		return false
+	}
+	return t.JobIteration.Index != s.JobStatus.JobIteration.Index
 }
 
 func runsText(s *swarm.Service) string {

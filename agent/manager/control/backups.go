@@ -78,6 +78,9 @@ func (r request) keepBackups() (any, error) {
 
 func (r request) checkBackupStore(ctx context.Context, s api.BackupSetting) error {
 	store, err := snapshot.ParseOffSite([]byte(s.Store))
+	if err == nil {
+		err = store.CheckLasting()
+	}
 	switch {
 	case err != nil:
 		return apierr.Invalid("the off-site store: %w", err)

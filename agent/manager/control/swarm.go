@@ -57,7 +57,7 @@ func (b *Backend) Init(req swarm.InitRequest) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	spec.CAConfig.ExternalCAs = ca.ExternalCAs
+	spec.CAConfig.ExternalCAs, spec.CAConfig.ForceRotate = ca.ExternalCAs, ca.ForceRotate
 	spec.CAConfig.SigningCACert, spec.CAConfig.SigningCAKey = ca.SigningCACert, ca.SigningCAKey
 	req.Spec = spec
 	return b.Node.Init(ctx, req)

@@ -37,7 +37,9 @@ func swarmEvent(c state.Change) (events.Message, bool) {
 		if old, ok := c.Old.(*state.Service); ok && c.New != nil {
 			note("image", imageOf(&old.Spec), imageOf(&o.Spec))
 			note("replicas", replicasOf(&old.Spec), replicasOf(&o.Spec))
-			note("updatestate", updateState(old), updateState(o))
+			if now := updateState(o); now != "" {
+				note("updatestate", updateState(old), now)
+			}
 		}
 	case *state.Node:
 		e.Type, e.Actor.ID, name = events.NodeEventType, o.ID, o.Spec.Name

@@ -105,7 +105,11 @@ func checkOffSiteStore(v state.View, s *state.Service) error {
 	if secret == nil {
 		return apierr.Invalid("label %s: there is no secret %s", state.LabelVolumeOffSite, policy.OffSite)
 	}
-	if _, err := snapshot.ParseOffSite(secret.Spec.Data); err != nil && string(secret.Spec.Data) != Placeholder {
+	store, err := snapshot.ParseOffSite(secret.Spec.Data)
+	if err == nil {
+		err = store.CheckLasting()
+	}
+	if err != nil && string(secret.Spec.Data) != Placeholder {
 		return apierr.Invalid("label %s: secret %s: %w", state.LabelVolumeOffSite, policy.OffSite, err)
 	}
 	return nil

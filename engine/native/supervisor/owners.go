@@ -24,6 +24,8 @@ const (
 	userOwnsRepository
 	// processOwners is userOwns for a program that also takes the user of a process from its directory in /proc.
 	processOwners
+	// processUsers: it takes the user of a process from its file status in /proc.
+	processUsers
 	// severalOwners: it tells users apart by their files, which no answer can replace. With severalUnlessRoot, it can
 	// do without that if the files are root's.
 	severalOwners
@@ -37,6 +39,7 @@ var demands = [...]string{
 	userOwnsRepository: "git git-daemon git-http-backend git-receive-pack git-upload-archive git-upload-pack",
 	userOwnsAtStart:    "monit postgres postmaster ssh tmux",
 	processOwners:      "start-stop-daemon",
+	processUsers:       "userdel usermod",
 	severalOwners:      "atd dovecot vsftpd",
 	severalUnlessRoot:  "postfix",
 }
@@ -54,6 +57,8 @@ type checker struct {
 	name          string
 	demand        demand
 	calls, closes int // system calls followed so far, and calls of close in a row
+	// status is the file that a program with processUsers has opened and not read yet, or nil.
+	status *statusFile
 }
 
 // checkerOf finds the program of a command line. BusyBox may have the name of its applet as an argument.
@@ -92,7 +97,7 @@ func (t *Tracer) shownOwner(th *thread) (o identity, follow bool) {
 	case th.demand == userOwns, th.demand == userOwnsAtStart && th.calls < startCalls,
 		th.demand == userOwnsRepository && th.calls < gitCalls:
 		return o, o.uid != t.s.owner
-	case th.demand == processOwners:
+	case th.demand == processOwners, th.demand == processUsers:
 		return o, true
 	}
 	return o, false
@@ -108,6 +113,10 @@ func (t *Tracer) entering(th *thread, c call) {
 	th.calls, th.closes = th.calls+1, th.closes+1
 	if c.number != unix.SYS_CLOSE {
 		th.closes = 0
+	}
+	if th.demand == processUsers {
+		t.enteringStatus(th, c)
+		return
 	}
 	var name, file uint64 // addresses
 	mode := unsafe.Offsetof(unix.Stat_t{}.Mode)

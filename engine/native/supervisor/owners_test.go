@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -100,7 +101,7 @@ func checkers() {
 	}{
 		{0, programName + " look"}, {0, "/usr/sbin/cron parent"}, {7, "cron look"}, {0, "busybox crond look"},
 		{7, "local parent"}, {filesOwner, "local look"}, {7, "git repository"}, {7, "postgres busy"},
-		{0, "cron closing"}, {0, "start-stop-daemon others"}, {0, "atd look"},
+		{0, "cron closing"}, {0, "start-stop-daemon others"}, {0, "usermod status"}, {0, "atd look"},
 	} {
 		fmt.Printf("%s as %d: ", c.line, c.user)
 		must(named(c.user, strings.Fields(c.line)...).Run())
@@ -126,6 +127,26 @@ func others() {
 	var st unix.Stat_t
 	must(unix.Stat(fmt.Sprint("/proc/", other.Process.Pid), &st))
 	fmt.Println("process", st.Uid, st.Gid, "peer", peer.Uid, peer.Gid, int(peer.Pid) == other.Process.Pid)
+	must(in.Close())
+	must(other.Wait())
+}
+
+// statusOfOther reads the user of another process, as usermod does.
+func statusOfOther() {
+	other := named(7, programName, "listen")
+	other.Stdout = nil
+	in, err := other.StdinPipe()
+	must(err)
+	out, err := other.StdoutPipe()
+	must(err)
+	must(other.Start())
+	_, err = bufio.NewReader(out).ReadString('\n')
+	must(err)
+
+	runtime.LockOSThread() // the thread that opens the file also reads it
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", other.Process.Pid))
+	must(err)
+	fmt.Println(strings.Join(strings.Fields(string(statusIDs.Find(text))), " "))
 	must(in.Close())
 	must(other.Wait())
 }
@@ -195,6 +216,7 @@ git repository as 7: kernel; directory: 7 8; .git: 7 8, kernel, 7 8
 postgres busy as 7: 7 8; later: kernel
 cron closing as 0: followed: false; after getuid: 0 0
 start-stop-daemon others as 0: process 7 8 peer 7 8 true
+usermod status as 0: Uid: 7 7 7 7 Gid: 8 8 8 8
 atd look as 0: kernel
 `
 	if diff := cmp.Diff(strings.Split(want, "\n"), strings.Split(got, "\n")); diff != "" {

@@ -32,7 +32,7 @@ func init() {
 		"stopped": stopped,
 		"zombies": zombies, "escape": escape, "memory": memory, "forks": forks,
 		"checkers": checkers, "look": look, "parent": parent, "busy": busy, "closing": closing, "others": others,
-		"listen": listen, "unknown": unknownUsers, "repository": repository,
+		"listen": listen, "unknown": unknownUsers, "repository": repository, "status": statusOfOther,
 		"ids": func() {
 			real, effective, saved := unix.Getresuid()
 			fmt.Println("after exec:", real, effective, saved)

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const sysStat, sysLstat = unix.SYS_STAT, unix.SYS_LSTAT
+const sysStat, sysLstat, sysOpen = unix.SYS_STAT, unix.SYS_LSTAT, unix.SYS_OPEN
 
 // skip makes a stopped call return a result. If the call has not run yet, it never does.
 func skip(tid int, _ call, result int64) error {

@@ -14,7 +14,7 @@ const (
 )
 
 // This architecture lacks these calls.
-const sysStat, sysLstat = -2, -3
+const sysStat, sysLstat, sysOpen = -2, -3, -4
 
 // skip makes a stopped call return a result, which is in the first register. If the call has not run yet, it never
 // does.
