@@ -76,3 +76,12 @@ func TestContextHasBoundedMemory(t *testing.T) {
 		t.Errorf("%d lines, and %d bytes are held; only the latest task should have its context", passed, grep.size)
 	}
 }
+
+func TestCaseBeyondASCII(t *testing.T) {
+	line := Line{Text: []byte("\xff İ Größe ÄÖÜ Ошибка")}
+	for grep, want := range map[string]bool{"äöü": true, "GRÖßE": true, "ошибка": true, "aou": false, "äöö": false} {
+		if got := NewMatcher(Query{Grep: grep, IgnoreCase: true}).Matches(line); got != want {
+			t.Errorf("%s is found: %t", grep, got)
+		}
+	}
+}

@@ -3,6 +3,8 @@ package logs
 import (
 	"bytes"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 const escape = 0x1b
@@ -44,6 +46,8 @@ type Matcher struct {
 	q            Query
 	needle       []byte
 	ignoresCodes bool
+	// foldsRunes is set if the wanted text has letters beyond ASCII, whose case takes longer to ignore.
+	foldsRunes bool
 	// These are the buffers of Fold and of Matches.
 	folded, line []byte
 }
@@ -51,6 +55,7 @@ type Matcher struct {
 // NewMatcher returns the Matcher of a query.
 func NewMatcher(q Query) *Matcher {
 	m := &Matcher{q: q, ignoresCodes: !strings.ContainsRune(q.Grep, escape)}
+	m.foldsRunes = q.IgnoreCase && strings.ContainsFunc(q.Grep, func(r rune) bool { return r >= utf8.RuneSelf })
 	m.needle = m.fold(new([]byte), []byte(q.Grep))
 	return m
 }
@@ -76,7 +81,21 @@ func (m *Matcher) fold(buffer *[]byte, text []byte) []byte {
 			folded[i] = lower[c]
 		}
 	}
+	if m.foldsRunes {
+		lowerRunes(folded)
+	}
 	return folded
+}
+
+// lowerRunes changes letters to lower case in place, apart from the few whose length would change.
+func lowerRunes(text []byte) {
+	for len(text) > 0 {
+		r, size := utf8.DecodeRune(text)
+		if small := unicode.ToLower(r); small != r && utf8.RuneLen(small) == size {
+			utf8.EncodeRune(text, small)
+		}
+		text = text[size:]
+	}
 }
 
 var lower = func() (table [256]byte) {

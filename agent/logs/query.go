@@ -36,7 +36,7 @@ type Query struct {
 	Since, Until time.Time
 	// NodeSince has a later Since for some nodes. It only saves work.
 	NodeSince NodeTimes
-	// Grep is a text that a line contains. IgnoreCase applies to the letters of ASCII.
+	// Grep is a text that a line contains.
 	Grep       string
 	IgnoreCase bool
 	// Before and After are how many lines of its task are wanted around each match of Grep, within Since and Until.

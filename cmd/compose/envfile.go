@@ -57,6 +57,17 @@ func readEnvFile(path string, lookup template.Mapping, values map[string]string)
 	return parseEnvFile(path, text, lookup, values)
 }
 
+// ParseVariables returns the NAME=VALUE pairs of a text that is written like an env file, and notes on them. name is
+// for messages.
+func ParseVariables(name, text string) (pairs, notes []string, err error) {
+	values := map[string]string{}
+	notes, err = parseEnvFile(name, []byte(text), func(string) (string, bool) { return "", false }, values)
+	for key, value := range values {
+		pairs = append(pairs, key+"="+value)
+	}
+	return pairs, notes, err
+}
+
 func parseEnvFile(path string, text []byte, lookup template.Mapping, values map[string]string) ([]string, error) {
 	text, err := decoded(path, text)
 	if err != nil {

@@ -63,7 +63,7 @@ const (
 		Spec{Name Labels:l TaskTemplate{` + taskSpecFields + `} EndpointSpec{` + endpointSpec + `}
 			Mode{Replicated{Replicas} Global{} ReplicatedJob{MaxConcurrent TotalCompletions} GlobalJob{}}
 			UpdateConfig{` + updateFields + `} RollbackConfig{` + updateFields + `}}
-		PreviousSpec{TaskTemplate{ContainerSpec{Image}}}
+		PreviousSpec{TaskTemplate{ContainerSpec{Image}} Mode{Replicated{Replicas}}}
 		Endpoint{Spec{` + endpointSpec + `} Ports{` + portFields + `} VirtualIPs{NetworkID Addr}}
 		UpdateStatus{` + progress + `} ServiceStatus{RunningTasks DesiredTasks CompletedTasks}
 		JobStatus{JobIteration{Index} LastExecution}`

@@ -69,7 +69,8 @@ func occasionalProblem(s swarm.Service, sites []api.SiteStats) Problem {
 func startingProblem(s swarm.Service, site api.SiteStats) Problem {
 	text := "had no task for " + site.Route + " yet when its latest requests arrived"
 	if site.Cause == api.CauseStarting {
-		text = "does not accept connections on the port of " + site.Route + " yet: its tasks have only just started"
+		text = "does not accept connections on the port of " + site.Route + " yet: its tasks have only just started, " +
+			"or listen on another port"
 	}
 	return Problem{Severity: Info, Text: text, Command: "meshswarm service logs --tail 50 " + s.Spec.Name}
 }

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/dashboard/server"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
@@ -59,7 +59,10 @@ func forPage(p *command.Program, err error) error {
 	if err == nil {
 		return nil
 	}
-	return errors.New(cmp.Or(p.DescribeError(err), err.Error()))
+	if text := p.DescribeError(err); text != "" {
+		return errors.New(text)
+	}
+	return server.ErrPrinted
 }
 
 func (c *pageCommands) Get(ctx context.Context, manager *client.Client, path string) (*http.Response, error) {
@@ -100,9 +103,17 @@ func beforeActions(commands []*cli.Command, do func()) {
 
 func (c *pageCommands) Deploy(ctx context.Context, manager *client.Client, d server.Deployment,
 	s server.Streams) error {
+	variables, notes, err := compose.ParseVariables("Variables", d.Variables)
+	if err != nil {
+		return err
+	}
+	for _, note := range notes {
+		fmt.Fprintln(s.Err, "note:", note)
+	}
+
 	p := c.program(manager, s)
 	return forPage(p, stack.Deploy(ctx, p, manager, &stack.Options{
-		Files: stack.StringList{"-"}, Sealed: true, Variables: d.Variables, Detach: true,
+		Files: stack.StringList{"-"}, Sealed: true, Variables: variables,
 		Prune: d.Prune, DryRun: d.DryRun, Quiet: true, Resolve: stack.ResolveAlways, OnLoaded: d.OnLoaded,
 	}, d.Stack))
 }
@@ -120,5 +131,18 @@ func (c *pageCommands) Exec(ctx context.Context, manager *client.Client, t serve
 		Terminal: func(_ context.Context, resize service.ResizeFunc) (func(), error) { return t.Started(resize), nil },
 	}
 	_ = o.Env.Set("TERM=xterm-256color") // nothing validates it
-	return forPage(p, service.Exec(ctx, p, engine, &o, t.Command))
+	err = service.Exec(ctx, p, engine, &o, t.Command)
+	if status, ok := errors.AsType[*command.StatusError](err); ok && status.Err == nil {
+		return exitError(status.Code)
+	}
+	return forPage(p, err)
+}
+
+// exitError describes the exit code of a command in a terminal.
+func exitError(code int) error {
+	const killed = 137
+	if code == killed {
+		return errors.New("the command was killed: its task has been stopped or replaced, or has run out of memory")
+	}
+	return fmt.Errorf("the command has ended with exit status %d", code)
 }

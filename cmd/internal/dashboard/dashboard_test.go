@@ -53,7 +53,7 @@ func TestPageDeployIsSealed(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		err := new(pageCommands).Deploy(t.Context(), nil,
-			server.Deployment{Stack: "shop", Variables: []string{"TYPED=x"}},
+			server.Deployment{Stack: "shop", Variables: "# a comment\nexport TYPED = \"x\""},
 			server.Streams{In: strings.NewReader(file), Out: &out, Err: &out})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want one with %q", file, err, want)

@@ -5,24 +5,32 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
 
-// actionTimeout limits a change. A deploy waits for the services that others depend on.
-const actionTimeout = 15 * time.Minute
+// actionTimeout limits the wait for the outcome of a change.
+const actionTimeout = 6 * time.Hour
+
+// maxPrinted is how much of the end of a command's messages is kept for its outcome, in bytes.
+const maxPrinted = 4000
+
+// ErrPrinted is the error of a command that has written why it fails to its standard error.
+var ErrPrinted = errors.New("the command has failed")
 
 // Deployment says how to deploy a Compose file.
 type Deployment struct {
 	// Stack may be empty if the file has a name.
 	Stack string
-	// Variables are NAME=VALUE pairs. No other variables are available to the file.
-	Variables     []string
+	// Variables is the text of an env file. No other variables are available to the file.
+	Variables     string
 	Prune, DryRun bool
 	// OnLoaded, unless it is nil, is called with the stack's name once the file has been read.
 	OnLoaded func(stack string)
@@ -31,41 +39,43 @@ type Deployment struct {
 // action is a change that the user has confirmed, or the plan of a deploy.
 type action struct {
 	Do string
+	// Title is the page's name for a change. An action without one, such as a plan, gets no outcome.
+	Title string
 	// Target is an ID, or the name of a stack, volume, secret or config. Value is the second argument of some actions,
 	// such as the number of replicas or the image.
 	Target, Value string
 	// Content is the standard input: a Compose file, or the new value of a secret or config.
 	Content   []byte
-	Variables []string
+	Variables string
 	Prune     bool
 }
 
 // commandLines has the command line of each action except deploys. What the page has sent is behind "=" or "--", so it
 // never becomes a flag.
 var commandLines = map[string]string{
-	"service.scale":     "service scale --detach -- {target}={value}",
-	"service.update":    "service update --detach --image={value} -- {target}",
-	"service.rollback":  "service rollback --detach -- {target}",
-	"service.restart":   "service restart --detach -- {target}",
-	"service.rebalance": "service rebalance --detach -- {target}",
-	"service.run":       "service run --detach -- {target}",
+	"service.scale":     "service scale -- {target}={value}",
+	"service.update":    "service update --image={value} -- {target}",
+	"service.rollback":  "service rollback -- {target}",
+	"service.restart":   "service restart -- {target}",
+	"service.rebalance": "service rebalance -- {target}",
+	"service.run":       "service run -- {target}",
 	"service.remove":    "service rm -- {target}",
-	"node.drain":        "node update --availability=drain -- {target}",
+	"node.drain":        "node update --availability=drain --wait -- {target}",
 	"node.pause":        "node update --availability=pause -- {target}",
 	"node.activate":     "node update --availability=active -- {target}",
 	"node.promote":      "node promote -- {target}",
 	"node.demote":       "node demote -- {target}",
 	"node.remove":       "node rm -- {target}",
-	"stack.rollback":    "stack rollback --detach --force -- {target} {value}",
+	"stack.rollback":    "stack rollback --force -- {target} {value}",
 	"stack.undo-plan":   "stack rollback --dry-run -- {target} {value}",
-	"stack.stop":        "stack stop --detach -- {target}",
-	"stack.start":       "stack start --detach -- {target}",
+	"stack.stop":        "stack stop -- {target}",
+	"stack.start":       "stack start -- {target}",
 	"stack.remove":      "stack rm -- {target}",
 	"network.remove":    "network rm -- {target}",
 	"volume.remove":     "volume rm --node={value} -- {target}",
-	"secret.rotate":     "secret rotate --detach -- {target} -",
+	"secret.rotate":     "secret rotate -- {target} -",
 	"secret.remove":     "secret rm -- {target}",
-	"config.rotate":     "config rotate --detach -- {target} -",
+	"config.rotate":     "config rotate -- {target} -",
 	"config.remove":     "config rm -- {target}",
 }
 
@@ -110,6 +120,8 @@ type output struct {
 	Error  string `json:",omitempty"`
 	// Stack is the name of a deploy's stack, which the page does not know if it comes from the Compose file.
 	Stack string `json:",omitempty"`
+	// Outcome is the ID of the action's row in the table "outcomes".
+	Outcome string `json:",omitempty"`
 }
 
 // outputWriter sends what a command prints. It never fails, because closing the page must not abort a change.
@@ -146,38 +158,83 @@ func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	defer s.watcher.refresh()
-	manager := s.watcher.manager()
-	if a.Do == "stack.plan" || a.Do == "stack.deploy" {
-		d := Deployment{Stack: a.Target, Variables: a.Variables, Prune: a.Prune, DryRun: a.Do == "stack.plan"}
-		if i := slices.IndexFunc(d.Variables, func(v string) bool { return strings.Index(v, "=") < 1 }); i >= 0 {
-			http.Error(w, fmt.Sprintf("variable %d is not NAME=VALUE", i+1), http.StatusBadRequest)
-			return
-		}
-		out := newSender(w)
-		d.OnLoaded = func(stack string) { _ = out.send(output{Stack: stack}) }
-		respond(out, a.Content, func(streams Streams) error { return s.cfg.Commands.Deploy(ctx, manager, d, streams) })
+
+	if a.Do == "dismiss" {
+		s.outcomes.dismiss(a.Target)
+		_ = newSender(w).send(output{Done: true})
 		return
 	}
+	isDeploy := a.Do == "stack.plan" || a.Do == "stack.deploy"
 	args, err := a.args()
-	if err != nil {
+	if err != nil && !isDeploy {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	respond(newSender(w), a.Content, func(streams Streams) error {
-		return s.cfg.Commands.Run(ctx, manager, args, streams)
-	})
+
+	out, manager := newSender(w), s.watcher.manager()
+	run := func(streams Streams) error { return s.cfg.Commands.Run(ctx, manager, args, streams) }
+	if isDeploy {
+		d := Deployment{Stack: a.Target, Variables: a.Variables, Prune: a.Prune, DryRun: a.Do == "stack.plan"}
+		d.OnLoaded = func(stack string) { _ = out.send(output{Stack: stack}) }
+		run = func(streams Streams) error { return s.cfg.Commands.Deploy(ctx, manager, d, streams) }
+	}
+	respond(out, a.Content, func(streams Streams) error { return s.withOutcome(a.Title, out, streams, run) })
 }
 
-// logs follows the log of all tasks of a service. With raw, which a service with a terminal needs, lines do not name
-// their tasks.
+// withOutcome runs a command, and records how it ends unless title is empty.
+func (s *Server) withOutcome(title string, out *sender, streams Streams, run func(Streams) error) error {
+	end := func([]string, error) {}
+	if title != "" {
+		var id string
+		id, end = s.outcomes.begin(title)
+		_ = out.send(output{Outcome: id})
+	}
+
+	var messages lastWords
+	streams.Err = io.MultiWriter(streams.Err, &messages)
+	err := run(streams)
+	if errors.Is(err, ErrPrinted) && messages.String() != "" {
+		err = errors.New(messages.String())
+	}
+
+	var notes []string
+	for line := range strings.Lines(messages.String()) {
+		if err == nil && (strings.HasPrefix(line, "note:") || strings.HasPrefix(line, "warning:")) {
+			notes = append(notes, strings.TrimSpace(line))
+		}
+	}
+	end(notes, err)
+	return err
+}
+
+// lastWords keeps the end of what is written to it.
+type lastWords struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (l *lastWords) Write(text []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text = append(l.text, text...)
+	l.text = l.text[max(0, len(l.text)-maxPrinted):]
+	return len(text), nil
+}
+
+func (l *lastWords) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.TrimSpace(string(l.text))
+}
+
+// logs follows the log of all tasks of a service. Its lines are those of `logs --format json`.
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	if !isID(query.Get("id")) {
+	id := r.URL.Query().Get("id")
+	if !isID(id) {
 		http.Error(w, "there is no such service", http.StatusNotFound)
 		return
 	}
-	args := []string{"service", "logs", "--follow", "--timestamps", "--no-task-ids", "--tail=1000",
-		fmt.Sprint("--raw=", query.Has("raw")), "--", query.Get("id")}
+	args := []string{"logs", "--follow", "--format=json", "--tail=1000", "--", id}
 	respond(newSender(w), nil, func(streams Streams) error {
 		return s.cfg.Commands.Run(r.Context(), s.watcher.manager(), args, streams)
 	})

@@ -2,6 +2,8 @@ package server
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -13,19 +15,21 @@ import (
 func TestActions(t *testing.T) {
 	v := start(t, newManager(t, "one"))
 	for body, want := range map[string]string{
-		`{"Do":"service.scale","Target":"a","Value":"3"}`:  `["service" "scale" "--detach" "--" "a=3"] .`,
-		`{"Do":"service.run","Target":"a"}`:                `["service" "run" "--detach" "--" "a"] .`,
-		`{"Do":"stack.rollback","Target":"a","Value":"2"}`: `["stack" "rollback" "--detach" "--force" "--" "a" "2"] .`,
-		`{"Do":"service.update","Target":"--help","Value":"x --env-add {target}"}`: `["service" "update" "--detach" ` +
+		`{"Do":"service.scale","Target":"a","Value":"3"}`:  `["service" "scale" "--" "a=3"] .`,
+		`{"Do":"service.run","Target":"a"}`:                `["service" "run" "--" "a"] .`,
+		`{"Do":"stack.rollback","Target":"a","Value":"2"}`: `["stack" "rollback" "--force" "--" "a" "2"] .`,
+		`{"Do":"service.update","Target":"--help","Value":"x --env-add {target}"}`: `["service" "update" ` +
 			`"--image=x --env-add {target}" "--" "--help"] .`,
 		`{"Do":"secret.rotate","Target":"a","Value":"/etc/passwd","Content":"bmV3"}`: `["secret" "rotate" ` +
-			`"--detach" "--" "a" "-"] new.`,
-		`{"Do":"node.remove","Target":"fail"}`:                                  `["node" "rm" "--" "fail"] it failed.`,
-		`{"Do":"stack.plan","Target":"a","Variables":["B=c"],"Content":"bmV3"}`: `<a>{a [B=c] false true} new.`,
-		`{"Do":"stack.plan","Variables":["B=","C"]}`:                            `variable 2 is not NAME=VALUE`,
-		`{"Do":"stack.deploy","Prune":true}`:                                    `<from-file>{ [] true false} .`,
-		`{"Do":"swarm.leave","Target":"a"}`:                                     `there is no action "swarm.leave"`,
-		`{"Do":"service.remove"}`:                                               `the action has no target`,
+			`"--" "a" "-"] new.`,
+		`{"Do":"node.remove","Target":"fail"}`:                                `["node" "rm" "--" "fail"] it failed.`,
+		`{"Do":"stack.plan","Target":"a","Variables":"B=c","Content":"bmV3"}`: `<a>{a B=c false true} new.`,
+
+		`{"Do":"node.remove","Target":"printed"}`: `["node" "rm" "--" "printed"] too manytoo many.`,
+
+		`{"Do":"stack.deploy","Prune":true}`: `<from-file>{  true false} .`,
+		`{"Do":"swarm.leave","Target":"a"}`:  `there is no action "swarm.leave"`,
+		`{"Do":"service.remove"}`:            `the action has no target`,
 
 		`{"Do":`: `read the action: unexpected end of JSON input`,
 	} {
@@ -51,6 +55,35 @@ func TestActions(t *testing.T) {
 			t.Errorf("%s:\n got %s\nwant %s", body, got, want)
 		}
 	}
+}
+
+func TestOutcomes(t *testing.T) {
+	o := newOutcomes()
+	expect := func(id, want string) {
+		t.Helper()
+		now, _ := o.latest()
+		var row outcome
+		_ = json.Unmarshal(now["outcomes"][id], &row) // it may be gone
+		if got := fmt.Sprint(row.Title, ":", row.Ended > 0, ":", row.Error); got != want {
+			t.Errorf("outcome %s is %q, want %q", id, got, want)
+		}
+	}
+
+	slow, endSlow := o.begin("Rotate")
+	first, endFirst := o.begin("Scale")
+	endFirst(nil, nil)
+	expect(first, "Scale:true:")
+	for range maxOutcomes {
+		_, end := o.begin("Restart")
+		end(nil, nil)
+	}
+	expect(first, ":false:")
+	expect(slow, "Rotate:false:")
+
+	o.dismiss(slow)
+	expect(slow, ":false:")
+	endSlow(nil, errors.New("undone"))
+	expect(slow, "Rotate:true:undone")
 }
 
 func TestLookup(t *testing.T) {

@@ -47,9 +47,10 @@ type serviceRow struct {
 	// Parallelism and Order say how an update replaces tasks.
 	Parallelism uint64
 	Order       string
-	// PreviousImage is the image that a rollback would restore.
+	// PreviousReplicas and PreviousImage are what a rollback would restore.
+	PreviousReplicas                    *uint64
 	PreviousImage                       string
-	CanRollBack, TTY                    bool
+	CanRollBack                         bool
 	MemoryLimit                         int64
 	Ports, Volumes                      []string
 	Networks, Secrets, Configs, Address []string // IDs, and the virtual IPs
@@ -81,7 +82,9 @@ type networkRow struct {
 // contentRow is a secret or a config, without its value.
 type contentRow struct {
 	ID, Name, Stack string
-	Created         int64
+	// Original is the name that all versions of it share.
+	Original string
+	Created  int64
 	// Foreign is as in networkRow.
 	Foreign bool `json:",omitempty"`
 }
@@ -92,7 +95,8 @@ func (o *objects) isForeign(labels map[string]string) bool {
 }
 
 func (o *objects) newContentRow(id string, a swarm.Annotations, created time.Time) contentRow {
-	return contentRow{id, a.Name, a.Labels[stackLabel], millis(created), o.isForeign(a.Labels)}
+	original := cmp.Or(a.Labels[state.LabelVersionOf], a.Name)
+	return contentRow{id, a.Name, a.Labels[stackLabel], original, millis(created), o.isForeign(a.Labels)}
 }
 
 // tables turns the objects into the page's tables. old holds the IDs of the tasks with an outdated spec.
@@ -156,7 +160,7 @@ func newServiceRow(s *swarm.Service) serviceRow {
 	task, status := &s.Spec.TaskTemplate, pointer.Value(s.ServiceStatus)
 	container := pointer.Value(task.ContainerSpec)
 	row := serviceRow{
-		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[stackLabel], Image: container.Image, TTY: container.TTY,
+		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[stackLabel], Image: container.Image,
 		Running: status.RunningTasks, Desired: status.DesiredTasks, Completed: status.CompletedTasks,
 		Updated: millis(s.UpdatedAt), Update: s.UpdateStatus, Parallelism: 1, CanRollBack: s.PreviousSpec != nil,
 		PreviousImage: pointer.Value(pointer.Value(s.PreviousSpec).TaskTemplate.ContainerSpec).Image,
@@ -178,6 +182,7 @@ func newServiceRow(s *swarm.Service) serviceRow {
 		row.Mode = "replicated-job"
 	default:
 		row.Mode, row.Replicas = "replicated", pointer.Value(mode.Replicated).Replicas
+		row.PreviousReplicas = pointer.Value(pointer.Value(s.PreviousSpec).Mode.Replicated).Replicas
 	}
 	for _, p := range portrange.Fold(s.Endpoint.Ports) {
 		row.Ports = append(row.Ports, fmt.Sprintf("%s→%s/%s", p.Published(), p.Targets(), p.First.Protocol))

@@ -12,7 +12,7 @@ import (
 const (
 	// maxFound limits a search to its newest lines. maxFoundText limits the length of each line, in bytes.
 	maxFound     = 1000
-	maxFoundText = 4000
+	maxFoundText = 32 << 10
 )
 
 // found is the result of a search in the kept logs.
@@ -75,8 +75,8 @@ func searchLogs(ctx context.Context, manager api.Client, q logs.Query) (result f
 func newFoundLine(l logs.Line) foundLine {
 	line := foundLine{
 		Time: millis(l.Time), Service: l.Source.Service, Node: l.Source.Node, Slot: l.Source.Slot,
-		Hook: l.Source.Hook, Deploy: l.Source.Deploy, Text: reason.Clip(string(l.Text), maxFoundText),
-		Gap: l.Stream == logs.Gap,
+		Hook: l.Source.Hook, Deploy: l.Source.Deploy, Gap: l.Stream == logs.Gap,
+		Text: reason.Clip(string(logs.AppendPlain(nil, l.Text)), maxFoundText),
 	}
 	if l.Source.Kind == logs.Requests && !line.Gap {
 		if request, err := logs.ParseRequest(l.Text); err == nil {

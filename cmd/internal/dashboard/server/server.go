@@ -62,6 +62,7 @@ type Server struct {
 	host     string // the only one that requests may name
 	sessions *sessions
 	watcher  *watcher
+	outcomes *outcomes
 	// requests counts the running handlers. http.Server does not wait for those of terminals.
 	requests sync.WaitGroup
 }
@@ -82,6 +83,7 @@ func New(cfg Config) (*Server, error) {
 		host:     cfg.Listener.Addr().String(),
 		sessions: &sessions{now: time.Now},
 		watcher:  newWatcher(cfg),
+		outcomes: newOutcomes(),
 	}, nil
 }
 

@@ -88,6 +88,10 @@ func (echoCommands) Get(ctx context.Context, manager *client.Client, path string
 func (echoCommands) Run(_ context.Context, _ *client.Client, args []string, s Streams) error {
 	in, _ := io.ReadAll(s.In)
 	fmt.Fprintf(s.Out, "%q %s", args, in)
+	if strings.Contains(fmt.Sprint(args), "printed") {
+		fmt.Fprint(s.Err, "too many")
+		return ErrPrinted
+	}
 	if strings.Contains(fmt.Sprint(args), "fail") {
 		return errors.New("it failed")
 	}

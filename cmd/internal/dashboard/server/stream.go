@@ -54,12 +54,15 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request) {
 	var sent snapshot
 	for {
 		now, changed := s.watcher.latest()
+		actions, acted := s.outcomes.latest()
+		now = now.with(actions)
 		if delta := now.since(sent); len(delta) > 0 && out.send(delta) != nil {
 			return
 		}
 		sent = now
 		select {
 		case <-changed:
+		case <-acted:
 		case <-r.Context().Done():
 			return
 		}

@@ -6,6 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { useAsDeployer } from './deployer.js';
 import { inspect, open, startBrowser, startDashboard } from './harness.js';
+import { checkOutcomes, checkWidths, followThroughFaults } from './truth.js';
 import { checkRenderer } from './renderer.js';
 import { useSearch } from './search.js';
 import { expendable, useTerminal } from './terminal.js';
@@ -91,7 +92,7 @@ const steps = {
     await press('Show the plan');
     await see('local files cannot be read');
     await page.getByLabel('Compose file').fill(compose);
-    await page.getByLabel('Variables').fill(`GREETING=hello ${hostile}\nKEY=first`);
+    await page.getByLabel('Variables').fill(`# as in .env\nexport GREETING="hello ${hostile}"\nKEY = first`);
     await press('Show the plan');
     await see(/create +service +shop_web/);
     assert.equal(await run('service', 'ls', '--quiet'), '');
@@ -244,7 +245,7 @@ const steps = {
     await inspect(page, 'overview, phone');
     await page.emulateMedia({ colorScheme: 'light' });
     for (const [section, text] of Object.entries({
-      Networks: 'shop_default', Secrets: 'shop_key', Volumes: /^[\d,]+ of /, Events: 'replicas 1 → 2',
+      Networks: 'shop_default', Secrets: 'shop_key', Volumes: /^([\d,]+ of |None)/, Events: 'replicas 1 → 2',
     })) {
       await visit(section);
       await see(text);
@@ -262,6 +263,10 @@ const steps = {
     await inspect(page, 'node, phone');
     await page.setViewportSize(size);
   },
+
+  'no table is cut off, at any width': () => checkWidths(page, visit),
+
+  'actions end with their outcomes, and addresses keep filters': () => checkOutcomes(page, visit, run, image),
 
   async 'a viewer gets no button, log or terminal, and sees that the access has ended'() {
     const viewers = startDashboard(setup.program, setup.viewer);
@@ -297,6 +302,12 @@ const steps = {
     assert.equal(await deployers.stop(), 0);
   },
 
+  async 'a log goes on after faults'() {
+    if (!setup.deployer) return; // CI leaves it out, too
+    const lab = (...args) => promisify(execFile)(setup.program, ['lab', args[0], '--dir', setup.lab, args[1]]);
+    await followThroughFaults(page, visit, run, image, lab);
+  },
+
   async 'lose the manager, and go on at another'() {
     const state = page.getByRole('banner').getByRole('status');
     const manager = (await state.getByText('Live from').textContent()).match(/node\d/)[0];
@@ -304,7 +315,7 @@ const steps = {
     await promisify(execFile)(setup.program, ['lab', 'kill', '--dir', setup.lab, manager]);
     await see(new RegExp(`Live from (?!${manager})`), state);
     await see(`The connection to ${manager} was lost`);
-    await press('Dismiss');
+    await main().locator('.notice > div', { hasText: 'was lost' }).getByRole('button').click();
     await visit('Services', 'shop_client');
     await press('Remove');
     await confirm('Remove', 'cannot be undone');

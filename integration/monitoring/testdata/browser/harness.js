@@ -46,12 +46,16 @@ export async function open(browser, link) {
 }
 
 // Checks the present view: nothing on the console, no element made of a user's text, no page wider than the window,
-// and no finding of axe. The page changes while axe reads it, so only findings that stay count.
+// no cell that cuts its content off, and no finding of axe.
+// The page changes while axe reads it, so only findings that stay count.
 export async function inspect(page, name) {
   if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source);
   const look = () => page.evaluate(async () => [
     ...[...document.querySelectorAll('#hostile')].map((e) => `markup from a user: ${e.outerHTML}`),
     ...(document.documentElement.scrollWidth > innerWidth ? ['the page scrolls sideways'] : []),
+    ...[...document.querySelectorAll('td > div')]
+      .filter((cell) => cell.scrollWidth > cell.clientWidth + 1 || !cell.checkVisibility())
+      .map((cell) => `cut off: ${cell.textContent}`),
     ...(await window.axe.run({ preload: false, resultTypes: ['violations'] })).violations
       .flatMap((v) => v.nodes.slice(0, 3).map((n) => `${v.id}: ${n.html}\n${n.failureSummary}`)),
   ]);

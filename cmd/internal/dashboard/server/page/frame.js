@@ -32,7 +32,7 @@ const sections = new Map([
   ['configs', { all: Configs }],
   ['webhooks', { all: Webhooks, admin: true }],
   ['events', { all: Events }],
-  ['deploy', { all: Deploy, under: 'stacks' }],
+  ['deploy', { all: Deploy, one: Deploy, under: 'stacks' }],
 ]);
 
 export function Frame() {
@@ -122,9 +122,12 @@ function Banner() {
 }
 
 function Theme() {
-  const [theme, setTheme] = useState('system');
+  const [theme, setTheme] = useState(location.search.match(/theme=(dark|light)/)?.[1] ?? 'system');
   const next = { system: 'dark', dark: 'light', light: 'system' }[theme];
-  useEffect(() => void (document.documentElement.dataset.theme = theme), [theme]);
+  useEffect(() => {
+    document.documentElement.dataset.theme = theme;
+    history.replaceState(null, '', `/${theme === 'system' ? '' : `?theme=${theme}`}${location.hash}`);
+  }, [theme]);
   return html`
     <button class="plain" title=${t.frame.theme[theme]} aria-label=${t.frame.theme[theme]}
       onClick=${() => setTheme(next)}>

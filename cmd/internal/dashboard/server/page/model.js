@@ -51,6 +51,8 @@ export const failed = (task) => task.State === 'failed' || task.State === 'rejec
 // A task on a node that is down never reports its end.
 export const current = (task) => !ended(task) && (!ends.has(task.Desired) || node(task.Node)?.State === 'ready');
 export const runs = (task) => task.State === 'running' && current(task);
+// In Docker's words, a task that is held back is "ready".
+export const taskState = (task) => (task.State === 'ready' ? 'waiting' : task.State);
 export const taskName = (task) =>
   `${service(task.Service)?.Name}.${task.Hook || task.Slot || (node(task.Node)?.Name ?? '')}`;
 
@@ -63,11 +65,15 @@ const tones = ['bad', 'warn', 'busy', 'good', 'idle'];
 export const worst = (list) => tones.find((tone) => list.includes(tone)) ?? 'idle';
 export const toneRank = (tone) => tones.indexOf(tone);
 
+// The services with a site whose latest requests have all failed.
+const failingSites = derived(['stats'], () => new Set(
+  statsAnswer().Value?.Sites?.filter((s) => s.Errors > 0 && s.Errors >= s.Requests).map((s) => s.ServiceID)));
+
 export function serviceTone(s) {
   if (s.StackState) return s.StackState === 'starting' ? 'busy' : 'idle';
   const changes = s.Running < s.Desired || s.Update?.State === 'updating';
   const own = changes ? 'busy' : s.Running || s.Completed ? 'good' : 'idle';
-  return worst([own, ...problemsOf(s.ID).filter((p) => p.Severity !== 'info').map(problemTone)]);
+  return worst([failingSites().has(s.ID) ? 'warn' : own, ...problemsOf(s.ID).filter((p) => p.Severity !== 'info').map(problemTone)]);
 }
 
 export function nodeTone(n) {

@@ -1,10 +1,11 @@
 // Requests to the dashboard's server. While the page is open, the session's key is only in this module's memory.
 import { useEffect, useState } from './ui.js';
+import { t } from './texts.js';
 
 let key = '';
 
 // The key crosses a reload in the storage of this tab and port. A cookie would go to every port of the machine.
-function storage(use) {
+export function storage(use) {
   try {
     return use(sessionStorage);
   } catch {
@@ -24,7 +25,8 @@ export function resumeSession() {
 export class SessionEnded extends Error {}
 
 async function request(path, { bearer = key, ...options } = {}) {
-  const response = await fetch(`/api/${path}`, { ...options, headers: { Authorization: `Bearer ${bearer}` } });
+  const response = await fetch(`/api/${path}`, { ...options, headers: { Authorization: `Bearer ${bearer}` } })
+    .catch(() => Promise.reject(new Error(t.link.noAnswer)));
   if (response.status === 401) throw new SessionEnded(await response.text());
   if (!response.ok) throw new Error(await response.text());
   return response;
@@ -46,20 +48,47 @@ export async function* messages(path, options) {
   }
 }
 
-// Runs an action. printed gets all output so far, and loaded the name of a deploy's stack. The result is the output; a
-// failure is thrown.
-export async function act(action, printed, lost, loaded) {
+// Runs an action, and returns its output; a failure is thrown. printed gets all output so far, and heard each message.
+// The action goes on after signal has ended the wait.
+export async function act(action, { printed, heard, signal } = {}) {
   const Content = action.Content && (await base64(action.Content));
+  const body = JSON.stringify({ ...action, Content });
   let text = '';
-  for await (const batch of messages('action', { method: 'POST', body: JSON.stringify({ ...action, Content }) })) {
+  for await (const batch of messages('action', { method: 'POST', body, signal })) {
     for (const m of batch) {
-      if (m.Stack) loaded?.(m.Stack);
-      printed((text += m.Text ?? ''));
+      heard?.(m);
+      text += m.Text ?? '';
+      printed?.(text);
       if (m.Error) throw new Error(m.Error);
       if (m.Done) return text;
     }
   }
-  throw new Error(lost);
+  throw new Error(t.confirm.lost);
+}
+
+export const dismiss = (outcome) => act({ Do: 'dismiss', Target: outcome }).catch(() => {});
+
+// Most refusals arrive within this time.
+const refusalTime = 2000;
+
+// Begins a change, and returns when it has ended or is under way. Its outcome is then in the table "outcomes". An
+// early failure is thrown instead, unless shown() says that nobody would see it.
+export async function begin(action, { shown, printed, heard }) {
+  const stop = new AbortController();
+  let outcome;
+  const listen = (m) => {
+    heard?.(m);
+    if (!m.Outcome) return;
+    outcome = m.Outcome;
+    setTimeout(() => stop.abort(), refusalTime); // a browser has few connections
+  };
+  try {
+    await act(action, { printed, heard: listen, signal: stop.signal });
+  } catch (error) {
+    if (stop.signal.aborted || (outcome && !shown())) return;
+    if (outcome) dismiss(outcome);
+    throw error;
+  }
 }
 
 async function base64(content) {
@@ -92,6 +121,6 @@ export function useLookup(what, id, { every = 5000, again } = {}) {
       }
     })();
     return () => stop.abort();
-  }, [what, id, again]);
+  }, [what, id, again, every]);
   return answer;
 }

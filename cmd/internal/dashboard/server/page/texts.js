@@ -30,7 +30,7 @@ export const t = {
     live: (manager) => `Live from ${manager}`, as: (name, role) => `${name}, ${role}`,
     changed: (now) => `Now connected to ${now}.`, left: (before) => `The connection to ${before} was lost.`,
     connecting: 'Connecting…', leaderless: 'No leader', lost: 'Connection lost', refused: 'Access refused',
-    gone: 'Dashboard ended',
+    gone: 'Dashboard ended', noAnswer: 'meshswarm dashboard does not answer.',
   },
   banner: {
     lost: 'The connection to the manager is lost. This is the last known state; the dashboard keeps ' +
@@ -60,10 +60,11 @@ export const t = {
   table: {
     filter: (what) => `Filter ${what.toLowerCase()}`, none: 'None.', noMatch: 'Nothing matches the filter.',
     shown: (some, all) => `${some.toLocaleString('en')} of ${all.toLocaleString('en')}`,
-    list: (what) => `List of ${what.toLowerCase()}`, loading: 'Loading…',
+    list: (what) => `List of ${what.toLowerCase()}`, loading: 'Loading…', unknown: 'Not known at the moment.',
   },
   problems: {
     title: 'Needs attention', notes: 'Good to know', none: 'No problems found.', swarm: 'The swarm',
+    open: 'Open it here',
     all: (count) => `Show all ${count}`, severity: { error: 'Error', warning: 'Warning', info: 'Note' },
   },
   stats: {
@@ -80,6 +81,19 @@ export const t = {
     where: 'What runs where', idle: 'No tasks.', more: (count) => `and ${n(count, 'more service')}`,
     allNodes: (count) => `All ${n(count, 'node')}`, loose: 'no stack',
     empty: 'Nothing is deployed yet.',
+  },
+  safety: {
+    title: 'If all machines were lost', state: 'Services, secrets and settings', missing: 'In no backup',
+    rehearsal: 'Last rehearsal of a recovery', names: list,
+    verdict: {
+      none: 'no off-site backup', failing: 'backups fail', gaps: 'the backup has gaps', untried: 'not rehearsed',
+      rehearsed: 'recoverable',
+    },
+    saved: (when) => `Backed up ${when}.`, noState: 'They would be lost. Turn on meshswarm backup --outside.',
+    oldest: (names, when) => `The oldest copy is that of ${list(names)}, taken ${when}.`,
+    current: 'The off-site copies are up to date.', noVolumes: 'None has an off-site copy.',
+    never: 'None yet. Run meshswarm backup --verify.', passed: (when) => `Passed ${when}.`,
+    failed: (when, why) => `Failed ${when}: ${why}`,
   },
   traffic: {
     title: 'Who talks to whom', outside: 'Outside', published: 'published ports', table: 'All pairs, with numbers',
@@ -129,11 +143,17 @@ export const t = {
     task: ({ Service, Hook = '', Slot, Node }) => `${Service}${Hook || Slot ? `.${Hook || Slot}` : ''}@${Node}`,
     deploy: (number) => `deploy ${number}`, time: 'Time', status: 'Status', request: 'Request', entry: 'Entry node',
     milliseconds: (ms) => `${ms.toLocaleString('en')} ms`, noRequest: 'No failed request matches.',
+    asOf: (time) => `(as of ${time})`, reversed: 'Since is later than Until.',
+    reasons: {
+      refused: "the task refused the connection on the site's port",
+      starting: "the task refused the connection on the site's port, and has not served yet",
+    },
   },
   terminal: {
     task: 'Task', command: 'Command', open: 'Open terminal', close: 'Close terminal', reader: 'For a screen reader',
     none: 'This service has no running task.', screen: 'Screen of the terminal', input: 'Keys for the terminal',
-    hint: 'Shift+Escape leaves the terminal. Closing it, or leaving this view, sends Ctrl-C and Ctrl-D.',
+    hint: 'Ctrl-Shift-V or Cmd-V pastes, and Shift+Escape leaves the terminal. ' +
+      'Closing it, or leaving this view, sends Ctrl-C and Ctrl-D.',
     ended: 'The command has ended.', lost: 'The terminal is closed.',
   },
   node: {
@@ -153,10 +173,10 @@ export const t = {
     ownNames: (names) => `Yours: ${list(names)}`,
     file: 'Compose file', choose: 'Or choose a file',
     variables: 'Variables', prune: 'Remove services, secrets and configs that the file no longer has',
-    sealed: 'One NAME=VALUE per line. The file can use only these, not your environment or other local files.',
+    sealed: 'Written as in a .env file. The Compose file can use only these, not your environment or other local files.',
     show: 'Show the plan', plan: 'Plan', before: 'The plan appears here. Nothing changes before you confirm it.',
     confirm: 'Deploy this plan', busy: 'Working…', output: 'Output of the command',
-    done: (stack) => `The swarm is deploying ${stack}. Its page shows the outcome.`,
+    title: (stack) => `Deploy ${stack}`,
     places: (text) => text.replace(/standard input:(\d+)/g, 'line $1'), // the command reads the file from there
   },
   resources: {
@@ -181,7 +201,7 @@ export const t = {
   },
   confirm: {
     cancel: 'Cancel', busy: 'Working…', done: (what) => `${what}: done.`, dismiss: 'Dismiss',
-    begun: (what) => `${what}: started.`,
+    running: (what) => `${what}: in progress…`, failed: (what) => `${what}: failed.`, close: 'Close', hide: 'Hide',
     lost: 'The dashboard stopped before it received an answer. The change may have been made.',
     file: 'Or choose a file', tooLarge: 'The file is too large.',
   },
@@ -192,6 +212,7 @@ export const t = {
       says: (s, value) => {
         const more = Number(value) - s.Replicas;
         if (value === '' || !more) return `It has ${n(s.Replicas, 'replica')} now.`;
+        if (s.StackState === 'stopped') return 'Its stack is stopped. The number applies when that starts.';
         if (Number(value) === 0) return 'All its tasks stop. The service stays, and can be scaled up again.';
         return more > 0 ? `${n(more, 'more task')} will start.` : `${n(-more, 'task')} will stop.`;
       },
@@ -202,7 +223,8 @@ export const t = {
     },
     'service.rollback': {
       button: 'Roll back', title: (s) => `Roll ${s.Name} back`,
-      says: (s) => `It returns to its settings from before the last change, with the image ${s.PreviousImage}. ` +
+      says: (s) => `It returns to its settings from before the last change, with the image ${s.PreviousImage}` +
+        `${s.PreviousReplicas === s.Replicas ? '' : ` and ${n(s.PreviousReplicas ?? 0, 'replica')}`}. ` +
         `Tasks that differ are replaced.`,
     },
     'service.restart': {
@@ -282,8 +304,8 @@ export const t = {
     ...Object.fromEntries(['secret', 'config'].flatMap((kind) => [
       [`${kind}.rotate`, {
         button: 'Rotate', title: (c) => `Rotate the ${kind} ${c.Name}`, field: 'New value',
-        says: (c) => (c.Users.length
-          ? `The new value reaches ${list(c.Users.map((s) => s.Name))} in a rolling update. ` +
+        says: (c) => (c.Reached.length
+          ? `The new value reaches ${list(c.Reached.map((s) => s.Name))} in a rolling update. ` +
             `If that fails, all return to the old one.`
           : 'The new value takes over the name. No service uses it.'),
       }],

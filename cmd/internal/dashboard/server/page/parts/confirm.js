@@ -1,13 +1,13 @@
 // Buttons that change the swarm, and the dialog that first says what will happen.
 import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
-import { act } from '../session.js';
+import { act, begin, dismiss } from '../session.js';
+import { store } from '../store.js';
 import { live, may } from '../model.js';
 
 const maxFile = 4 << 20;
 const dangerous = (name) => name.endsWith('.remove');
-// These go on after the command has returned.
-const lasting = (name) => /\.(scale|update|rollback|restart|rebalance|run|rotate|drain|stop|start)$/.test(name);
+const briefly = 6000;
 let ask = () => {};
 export let announce = () => {};
 
@@ -28,9 +28,14 @@ export function Confirmation() {
   ask = setQuestion;
   announce = (text, detail) => setNotice({ text, detail });
   useEffect(() => {
-    const timer = notice && !notice.detail && setTimeout(() => setNotice(), 6000);
+    const timer = notice && !notice.detail && setTimeout(() => setNotice(), briefly);
     return () => clearTimeout(timer);
   }, [notice]);
+  useEffect(() => {
+    const leave = () => setQuestion();
+    addEventListener('hashchange', leave);
+    return () => removeEventListener('hashchange', leave);
+  }, []);
   const close = () => setQuestion((now) => (now === question ? undefined : now));
   return html`
     ${question && html`<${Dialog} key=${question} ...${question} close=${close} />`}
@@ -40,6 +45,25 @@ export function Confirmation() {
           <p>${notice.text}${notice.detail && html`<small>${notice.detail}</small>`}</p>
           <button onClick=${() => setNotice()}>${t.confirm.dismiss}</button>
         </div>`}
+      ${[...store.table('outcomes').values()].map((o) => html`<${Outcome} key=${o.ID} ...${o} />`)}
+    </div>`;
+}
+
+// A plain success goes away by itself, once a page has shown it.
+function Outcome({ ID, Title, Ended, Error: error, Notes }) {
+  useEffect(() => {
+    const timer = Ended && !error && !Notes && setTimeout(() => dismiss(ID), briefly);
+    return () => clearTimeout(timer);
+  }, [Ended]);
+  const detail = error ?? Notes?.join('\n');
+  const ending = error ? 'failed' : 'done';
+  return html`
+    <div>
+      <p>
+        <span class=${error ? 'error' : ''}>${t.confirm[Ended ? ending : 'running'](Title)}</span>
+        ${detail && html`<small>${t.deploy.places(detail)}</small>`}
+      </p>
+      <button onClick=${() => dismiss(ID)}>${Ended ? t.confirm.dismiss : t.confirm.hide}</button>
     </div>`;
 }
 
@@ -49,13 +73,15 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
   const [value, setValue] = useState(String(first));
   const [file, setFile] = useState();
   const [{ busy, error }, setState] = useState({});
-  useEffect(() => dialog.current.showModal(), []);
+  useEffect(() => {
+    dialog.current.showModal();
+    dialog.current.querySelector('input:not([type=file])')?.select();
+  }, []);
   // An action with a plan can be confirmed only when that has been shown.
   const [plan, setPlan] = useState();
   useEffect(() => {
     if (!texts.plan) return;
-    act({ Do: texts.plan, Target: target, Value: value }, () => {}, t.confirm.lost)
-      .then(setPlan, (e) => setState({ error: e.message }));
+    act({ Do: texts.plan, Target: target, Value: value }).then(setPlan, (e) => setState({ error: e.message }));
   }, []);
   const rotates = name.endsWith('.rotate');
 
@@ -65,10 +91,7 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
     setState({ busy: true });
     const given = rotates ? { Content: file ?? value } : { Value: value.trim() };
     try {
-      const printed = await act({ Do: name, Target: target, ...given }, () => {}, t.confirm.lost);
-      // Commands print what they were given. The rest is news: warnings, or which tasks move.
-      const news = printed.split('\n').filter((line) => line.includes(' ') && !line.includes(target) && !plan);
-      announce(t.confirm[lasting(name) ? 'begun' : 'done'](texts.title(of)), news.slice(0, 8).join('\n'));
+      await begin({ Do: name, Title: texts.title(of), Target: target, ...given }, { shown: () => dialog.current });
       if (dialog.current) {
         dialog.current.close();
         // The focus returns to the button, which most changes of nodes and lists take away.
@@ -106,8 +129,11 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
           <div class="plan" aria-live="polite">${plan ? planLines(plan) : t.deploy.busy}</div>`}
         ${error && html`<p class="error" role="alert">${error}</p>`}
         <div class="buttons end">
-          <button type="button" onClick=${() => dialog.current.close()}>${t.confirm.cancel}</button>
-          <button class="primary ${dangerous(name) ? 'danger' : ''}" disabled=${busy || (texts.plan && !plan)}>
+          <button type="button" onClick=${() => dialog.current.close()}>
+            ${busy ? t.confirm.close : t.confirm.cancel}
+          </button>
+          <button class="primary ${dangerous(name) ? 'danger' : ''}"
+            disabled=${busy || !live() || (texts.plan && !plan)}>
             ${busy ? t.confirm.busy : texts.button}
           </button>
         </div>

@@ -20,12 +20,12 @@ function destination({ Host, Addr, Port }) {
 
 const columns = [
   { title: t.egress.destination, value: destination },
-  { title: t.egress.protocol, value: (/** @type {Refusal} */ r) => r.Protocol, width: 14, minor: true },
+  { title: t.egress.protocol, value: (/** @type {Refusal} */ r) => r.Protocol },
   {
-    title: t.egress.last, value: (/** @type {Refusal} */ r) => r.Last, width: 20, minor: true,
+    title: t.egress.last, value: (/** @type {Refusal} */ r) => r.Last,
     show: (/** @type {Refusal} */ r) => html`<${Ago} time=${Date.parse(r.Last)} />`,
   },
-  numberColumn(t.column.refused, (/** @type {Refusal} */ r) => r.Count, String, { width: 16, minor: false }),
+  numberColumn(t.column.refused, (/** @type {Refusal} */ r) => r.Count, String),
 ];
 
 /** @param {{service: {ID: string}}} props */

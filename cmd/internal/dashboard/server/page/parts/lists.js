@@ -8,9 +8,9 @@ import { Ago, Badge, Checkbox, Dot, NodeLink, ServiceLink, replicas } from './ba
 import { Table, numberColumn } from './table.js';
 
 // usage returns a row's numbers, if there are any.
-export const usageColumns = (usage, minor = true) => [
+export const usageColumns = (usage) => [
   numberColumn(t.column.cpu, (row) => usage(row)?.CPU, cores),
-  numberColumn(t.column.memory, (row) => usage(row)?.Memory, bytes, { minor }),
+  numberColumn(t.column.memory, (row) => usage(row)?.Memory, bytes),
 ];
 
 // A service's published ports. Those of TCP are links to a node that runs one of its tasks, so they are right for both
@@ -30,19 +30,19 @@ export function portLinks(s) {
 
 export const ServiceTable = ({ services }) => html`
   <${Table} name=${t.section.services} rows=${services} empty=${t.service.none} columns=${[
-    { title: t.column.name, value: (s) => s.Name, show: (s) => html`<${ServiceLink} id=${s.ID} />`, width: 24 },
+    { title: t.column.name, value: (s) => s.Name, show: (s) => html`<${ServiceLink} id=${s.ID} />` },
     {
-      title: t.column.tasks, width: 19, value: (s) => t.tone[swarm.serviceTone(s)],
+      title: t.column.tasks, value: (s) => t.tone[swarm.serviceTone(s)],
       show: (s) => html`<${Dot} tone=${swarm.serviceTone(s)} said /> ${replicas(s)}
         <span class="muted"> ${t.service.update[s.Update?.State]}</span>
-        ${s.Runs?.Next > 0 && html`<div class="muted">${t.service.next(moment(s.Runs.Next))}</div>`}`,
+        ${s.Runs?.Next > 0 && html`<small> ${t.service.next(moment(s.Runs.Next))}</small>`}`,
     },
-    { title: t.column.image, value: (s) => s.RunningImages ?? image(s.Image), minor: true },
+    { title: t.column.image, value: (s) => s.RunningImages ?? image(s.Image) },
     {
-      title: t.column.ports, value: (s) => s.Ports?.join(', '), width: 14, minor: true,
+      title: t.column.ports, value: (s) => s.Ports?.join(', '),
       show: (s) => portLinks(s)?.map((link, i) => html`${i > 0 && ', '}${link}`),
     },
-    ...usageColumns((s) => swarm.serviceStats(s.ID), false),
+    ...usageColumns((s) => swarm.serviceStats(s.ID)),
   ]} />`;
 
 // usage has the numbers of running tasks, if the view knows them.
@@ -51,20 +51,20 @@ export function TaskTable({ tasks, usage, withEnded = false }) {
   const used = new Map(usage?.map((u) => [u.ID, u]));
   const columns = [
     {
-      title: t.column.name, value: swarm.taskName, width: 20,
+      title: t.column.name, value: swarm.taskName,
       show: (task) => html`<a href=${to('services', task.Service)}>${swarm.taskName(task)}</a>`,
     },
     {
-      title: t.column.state, value: (task) => task.State, width: 13,
-      show: (task) => html`<${Badge} tone=${swarm.taskTone(task)}>${task.State}<//>`,
+      title: t.column.state, value: swarm.taskState,
+      show: (task) => html`<${Badge} tone=${swarm.taskTone(task)}>${swarm.taskState(task)}<//>`,
     },
     {
-      title: t.column.node, value: (task) => swarm.node(task.Node)?.Name, width: 12,
+      title: t.column.node, value: (task) => swarm.node(task.Node)?.Name,
       show: (task) => html`<${NodeLink} id=${task.Node} />`,
     },
-    { title: t.column.message, value: (task) => task.Error, minor: true },
+    { title: t.column.message, value: (task) => task.Error },
     ...(usage ? usageColumns((task) => used.get(task.ID)) : []),
-    numberColumn(t.column.since, (task) => task.Since, (time) => html`<${Ago} time=${time} />`, { width: 11 }),
+    numberColumn(t.column.since, (task) => task.Since, (time) => html`<${Ago} time=${time} />`),
   ];
   return html`
     <${Table} name=${t.section.tasks} columns=${columns} rows=${all ? tasks : tasks.filter(swarm.current)}

@@ -4,11 +4,12 @@ import { t } from '../texts.js';
 import { stamp } from '../format.js';
 import { messages, pause } from '../session.js';
 import { store } from '../store.js';
-import { compareNames } from '../model.js';
+import { compareNames, live } from '../model.js';
+import { useParameter } from '../route.js';
 import { Card, Checkbox, Empty } from './basics.js';
+import { wordsOf } from './table.js';
 
 const maxLines = 10_000;
-const maxLength = 4000;
 const lineHeight = 20; // as in parts.css
 // Wrapped lines differ in height, so all that are drawn are elements: the last ones, and older ones on request.
 const drawnAtOnce = 500;
@@ -17,23 +18,30 @@ export const controls = /\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f\u202a-\
 
 let lastID = 0;
 
-// Parses a line of `meshswarm service logs --timestamps`: "TIME web.1@node1    | text".
-function parse(line, raw) {
-  const [, time, task = '', node = '', text = line] =
-    line.match(raw ? /^(\S+) ()()(.*)$/s : /^(\S+) (\S+?)@(.*?) {4,}\| (.*)$/s) ?? [];
-  return { id: ++lastID, time: Date.parse(time), task, node, text: text.slice(0, maxLength).replace(controls, '') };
+// Makes a line of what `meshswarm logs --format json` has printed.
+function parse(json) {
+  const { Time, Service, Slot, Hook, Node: node, Text } = JSON.parse(json);
+  const task = `${Service}.${Hook || Slot || node}`;
+  return { id: ++lastID, time: Date.parse(Time), task, node, text: Text.replace(controls, '') };
 }
+
+// What the command says about the log, such as that a node is down.
+const remark = (text) => ({ id: ++lastID, time: Date.now(), task: '', text, remark: true });
+
+// An empty log sends nothing, so it counts as empty after this time.
+const loadTime = 3000;
 
 // Follows the log, and starts again with its last lines when the stream ends. The view gets new lines a few times a
 // second at most.
-function useLog(id, raw) {
+function useLog(id) {
   const manager = store.one('link')?.Manager;
-  const [log, setLog] = useState({ lines: [] });
+  const [log, setLog] = useState({ lines: [], loading: true });
   useEffect(() => {
     const stop = new AbortController();
     let lines = [];
     let error;
     let dirty = false;
+    const loaded = setTimeout(() => (dirty = true), loadTime);
     const timer = setInterval(() => {
       if (dirty) setLog({ lines: (lines = lines.slice(-maxLines)).slice(), error });
       dirty = false;
@@ -41,14 +49,17 @@ function useLog(id, raw) {
     async function follow() {
       let fresh = true;
       let rest = '';
-      for await (const batch of messages(`logs?id=${id}${raw ? '&raw' : ''}`, { signal: stop.signal })) {
+      const known = lines.length;
+      for await (const batch of messages(`logs?id=${id}`, { signal: stop.signal })) {
         for (const m of batch.filter((one) => one.Text || one.Done)) {
           [error, dirty] = [m.Error, true];
-          if (!m.Text) continue;
-          if (fresh) [lines, fresh] = [[], false];
+          if (m.Stderr) lines.push(remark(m.Text.trim()));
+          if (m.Stderr || !m.Text) continue;
+
+          if (fresh) [lines, fresh] = [lines.slice(known).filter((line) => line.remark), false];
           const pieces = (rest + m.Text).split('\n');
-          rest = raw ? pieces.pop().slice(0, maxLength) : '';
-          for (const piece of pieces) if (piece) lines.push(parse(piece, raw));
+          rest = pieces.pop();
+          for (const piece of pieces) lines.push(parse(piece));
         }
         if (lines.length > 2 * maxLines) lines = lines.slice(-maxLines);
       }
@@ -60,22 +71,24 @@ function useLog(id, raw) {
     return () => {
       stop.abort();
       clearInterval(timer);
+      clearTimeout(loaded);
     };
-  }, [id, raw, manager]);
+  }, [id, manager]);
   return log;
 }
 
 export function Logs({ service }) {
-  const log = useLog(service.ID, service.TTY);
-  const [query, setQuery] = useState('');
-  const [task, setTask] = useState('');
+  const log = useLog(service.ID);
+  const [query, setQuery] = useParameter('filter');
+  const [task, setTask] = useParameter('task');
   // The lines stand still while the user reads back.
   const [held, setHeld] = useState();
   const lines = held ?? log.lines;
-  const word = query.toLowerCase();
+  const words = wordsOf(query);
   const shown = lines.filter((line) =>
-    (!task || line.task === task) && (!word || line.text.toLowerCase().includes(word)));
+    line.remark || ((!task || line.task === task) && words.every((word) => line.text.toLowerCase().includes(word))));
   const tasks = [...new Set([task, ...lines.map((line) => line.task)])].filter(Boolean).sort(compareNames);
+  const nothing = log.loading || !live() ? t.table.loading : t.logs.none;
   const follow = (on) => setHeld(on ? undefined : lines);
   return html`
     <${Card}>
@@ -92,13 +105,13 @@ export function Logs({ service }) {
       </div>
       ${log.error && html`<p class="error">${t.logs.again(log.error)}</p>`}
       ${shown.length
-        ? html`<${Lines} lines=${shown} word=${word} tasks=${tasks} following=${!held} follow=${follow} />`
-        : html`<${Empty}>${lines.length ? t.logs.noMatch : t.logs.none}<//>`}
+        ? html`<${Lines} lines=${shown} words=${words} tasks=${tasks} following=${!held} follow=${follow} />`
+        : !log.error && html`<${Empty}>${lines.length ? t.logs.noMatch : nothing}<//>`}
     <//>`;
 }
 
 // Has the browser save lines as a file.
-function save(name, lines) {
+export function save(name, lines) {
   const text = lines.map(({ time, task, node, text }) =>
     `${time ? new Date(time).toISOString() : '-'} ${task && `${task}@${node} | `}${text}\n`);
   const href = URL.createObjectURL(new Blob(text, { type: 'text/plain' }));
@@ -106,7 +119,7 @@ function save(name, lines) {
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
-function Lines({ lines, word, tasks, following, follow }) {
+function Lines({ lines, words, tasks, following, follow }) {
   const frame = useRef();
   const lastTop = useRef(0);
   const [drawn, setDrawn] = useState(drawnAtOnce);
@@ -136,16 +149,16 @@ function Lines({ lines, word, tasks, following, follow }) {
       <div>
         ${lines.slice(-drawn).map((line) => html`
           <div key=${line.id}>
-            <span class="muted minor">${stamp(line.time)} </span>
+            <span class="muted">${stamp(line.time)} </span>
             <span class="hue${tasks.indexOf(line.task) % 4}" title=${line.node}>${line.task} </span>
-            ${marked(line.text, word)}
+            <span class=${line.remark ? 'error' : ''}>${marked(line.text, words)}</span>
           </div>`)}
       </div>
     </div>`;
 }
 
-export function marked(text, word) {
-  if (!word) return text;
-  const pattern = new RegExp(`(${word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')})`, 'i');
+export function marked(text, words) {
+  if (!words.length) return text;
+  const pattern = new RegExp(`(${words.map((word) => word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('|')})`, 'i');
   return text.split(pattern).map((piece, i) => (i % 2 ? html`<mark>${piece}</mark>` : piece));
 }

@@ -10,6 +10,11 @@ const readsLogs = (command) => /^meshswarm (service|web) logs /.test(command);
 const mayRun = (command) =>
   (/^meshswarm node logs /.test(command) ? isAdmin() : !readsLogs(command) || rights().Logs);
 
+function tabLink({ Command, Kind, ID }) {
+  const tab = Command.startsWith('meshswarm web ') ? 'requests' : 'logs';
+  return Kind === 'service' && readsLogs(Command) && html`<a href=${to('services', ID, tab)}>${t.problems.open}</a>`;
+}
+
 // On an object's own page, its name is no link.
 export function Problems({ problems, linked }) {
   const [all, setAll] = useState(false);
@@ -24,7 +29,7 @@ export function Problems({ problems, linked }) {
           <li>
             <${Badge} tone=${problemTone(p)}>${t.problems.severity[p.Severity]}<//>
             <p>${name(p)} ${p.Text}</p>
-            ${mayRun(p.Command) && html`<code>${p.Command}</code>`}
+            ${mayRun(p.Command) && html`<code>${p.Command} ${tabLink(p)}</code>`}
           </li>`)}
       </ul>
       ${!all && problems.length > few && html`

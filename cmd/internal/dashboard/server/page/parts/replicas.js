@@ -22,7 +22,7 @@ export function Replicas({ service }) {
   const done = places.filter(({ task }) => !task.Old && swarm.runs(task)).length;
   const age = (task) => update && (task.Old ? t.service.old : t.service.new);
   const tone = (task) => (update && task.Old && swarm.runs(task) ? 'idle' : swarm.taskTone(task));
-  const words = (task) => [age(task), task.State].filter(Boolean).join(', ');
+  const words = (task) => [age(task), swarm.taskState(task)].filter(Boolean).join(', ');
   const named = ({ task, before }) => html`
     <li class=${tone(task)} key=${task.Slot || task.Node}>
       <b>${task.Slot ? `#${task.Slot} ` : ''}${task.Node && html`<${NodeLink} id=${task.Node} />`}</b>

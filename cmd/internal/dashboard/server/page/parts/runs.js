@@ -23,13 +23,13 @@ function took(run) {
 
 // They are made anew each time, so that the duration of a run in progress grows.
 const columns = () => [
-  { title: t.column.started, value: (/** @type {Run} */ run) => stamp(run.Started), width: 26 },
+  { title: t.column.started, value: (/** @type {Run} */ run) => stamp(run.Started) },
   {
-    title: t.column.state, value: outcome, width: 16,
+    title: t.column.state, value: outcome,
     show: (/** @type {Run} */ run) => html`<${Badge} tone=${tone(run)}>${outcome(run)}<//>`,
   },
-  { title: t.column.message, value: (/** @type {Run} */ run) => run.Error, minor: true },
-  numberColumn(t.column.duration, took, duration, { width: 14, minor: false }),
+  { title: t.column.message, value: (/** @type {Run} */ run) => run.Error },
+  numberColumn(t.column.duration, took, duration),
 ];
 
 /**

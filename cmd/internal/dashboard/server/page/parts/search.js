@@ -1,10 +1,11 @@
 // Searches what the nodes keep of a stack or a service: the logs of its tasks, and the failed requests of its sites.
 import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
-import { stamp } from '../format.js';
+import { clock, stamp } from '../format.js';
+import { useParameter } from '../route.js';
 import { messages } from '../session.js';
 import { Card, Empty } from './basics.js';
-import { controls, marked } from './logs.js';
+import { controls, marked, save } from './logs.js';
 import { Table, numberColumn } from './table.js';
 
 /**
@@ -37,8 +38,8 @@ function queryOf({ stack, service }, { text, since, until }, fixed) {
   const query = new URLSearchParams({ ...fixed, stack: stack?.Name ?? service?.Stack ?? '', 'ignore-case': '1' });
   if (service) query.set('service', service.Name);
   if (text) query.set('grep', text);
-  if (since) query.set('since', new Date(since).toISOString());
-  if (until) query.set('until', new Date(until).toISOString());
+  if (since) query.set('since', new Date(since).toJSON() ?? since);
+  if (until) query.set('until', new Date(until).toJSON() ?? until);
   return String(query);
 }
 
@@ -51,6 +52,10 @@ function useFound(query, sent) {
   const [found, setFound] = useState(/** @type {Found | undefined} */ (undefined));
   useEffect(() => {
     const stop = new AbortController();
+    if (sent.since && sent.until && sent.since > sent.until) {
+      setFound({ Error: t.search.reversed });
+      return undefined;
+    }
     setFound(undefined);
     (async () => {
       for await (const [answer] of messages(`search?${query}`, { signal: stop.signal })) setFound(answer);
@@ -65,30 +70,40 @@ function useFound(query, sent) {
  *   view: (props: {lines: Line[], text: string}) => unknown}} props
  */
 function Search({ subject, fixed, none, view }) {
-  const yesterday = stamp(Date.now() - day).slice(0, 16).replace(' ', 'T');
-  const [form, setForm] = useState({ text: '', since: yesterday, until: '' });
-  const [sent, setSent] = useState(form);
+  const [yesterday] = useState(stamp(Date.now() - day).slice(0, 16).replace(' ', 'T'));
+  const [text, keepText] = useParameter('text');
+  const [since, keepSince] = useParameter('since', yesterday);
+  const [until, keepUntil] = useParameter('until');
+  const [form, setForm] = useState({ text, since, until });
+  const [sent, setSent] = useState({ ...form, at: Date.now() });
   const found = useFound(queryOf(subject, sent, fixed), sent);
   const lines = found?.Lines ?? [];
   const edit = (/** @type {keyof Form} */ name) => (/** @type {{target: HTMLInputElement}} */ event) =>
     setForm({ ...form, [name]: event.target.value });
   const send = (/** @type {Event} */ event) => {
     event.preventDefault();
-    setSent({ ...form });
+    keepText(form.text);
+    keepSince(form.since);
+    keepUntil(form.until);
+    setSent({ ...form, at: Date.now() });
   };
+  const saveLines = () => save((subject.service ?? subject.stack)?.Name, lines.map((line) =>
+    ({ time: line.Time, task: t.search.task(line).split('@')[0], node: line.Node, text: line.Text })));
+  const status = found?.Error ? '' : `${t.search.count(lines.length, found?.More)} ${t.search.asOf(clock(sent.at))}`;
   return html`
     <${Card}>
       <form class="tools" onSubmit=${send}>
         <input type="search" placeholder=${t.search.text} aria-label=${t.search.text} value=${form.text}
           onInput=${edit('text')} />
         <label class="time">
-          ${t.search.since}<input type="datetime-local" value=${form.since} onInput=${edit('since')} />
+          ${t.search.since}<input type="datetime-local" step="1" value=${form.since} onInput=${edit('since')} />
         </label>
         <label class="time">
-          ${t.search.until}<input type="datetime-local" value=${form.until} onInput=${edit('until')} />
+          ${t.search.until}<input type="datetime-local" step="1" value=${form.until} onInput=${edit('until')} />
         </label>
         <button type="submit">${t.search.button}</button>
-        <span class="muted end" role="status">${found ? t.search.count(lines.length, found.More) : t.search.busy}</span>
+        <button type="button" disabled=${!lines.length} onClick=${saveLines}>${t.logs.save}</button>
+        <span class="muted end" role="status">${found ? status : t.search.busy}</span>
       </form>
       ${[found?.Error, ...(found?.Warnings ?? [])].map((text) => text && html`<p class="error">${text}</p>`)}
       ${lines.length > 0 && html`<${view} lines=${lines} text=${sent.text} />`}
@@ -109,7 +124,7 @@ function LogLines({ lines, text }) {
             <span class="muted">${stamp(line.Time)} </span>
             <span class="hue${services.indexOf(line.Service) % 4}">${t.search.task(line)} </span>
             ${line.Deploy > 0 && html`<span class="muted">${t.search.deploy(line.Deploy)} </span>`}
-            <span class=${line.Gap ? 'error' : ''}>${marked(line.Text.replace(controls, ''), text)}</span>
+            <span class=${line.Gap ? 'error' : ''}>${marked(line.Text.replace(controls, ''), text ? [text] : [])}</span>
           </div>`)}
       </div>
     </div>`;
@@ -117,13 +132,16 @@ function LogLines({ lines, text }) {
 
 /** @typedef {Request & Line} Row */
 
+/** @type {Record<string, string>} */
+const reasons = t.search.reasons;
+
 const requestColumns = [
-  { title: t.search.time, value: (/** @type {Row} */ r) => stamp(r.Time), width: 17 },
-  { title: t.search.status, value: (/** @type {Row} */ r) => String(r.Status), width: 8 },
+  { title: t.search.time, value: (/** @type {Row} */ r) => stamp(r.Time) },
+  { title: t.search.status, value: (/** @type {Row} */ r) => String(r.Status) },
   { title: t.search.request, value: (/** @type {Row} */ r) => `${r.Method} ${r.Host}${r.Path}` },
-  { title: t.column.reason, value: (/** @type {Row} */ r) => r.Reason, width: 12, minor: true },
-  { title: t.logs.task, value: (/** @type {Row} */ r) => r.Task.slice(0, 12), width: 13, minor: true },
-  { title: t.search.entry, value: (/** @type {Row} */ r) => r.Node, width: 11, minor: true },
+  { title: t.column.reason, value: (/** @type {Row} */ r) => reasons[r.Reason] ?? r.Reason },
+  { title: t.logs.task, value: (/** @type {Row} */ r) => r.Task.slice(0, 12) },
+  { title: t.search.entry, value: (/** @type {Row} */ r) => r.Node },
   numberColumn(t.column.duration, (/** @type {Row} */ r) => r.Duration / 1e6, t.search.milliseconds),
 ];
 

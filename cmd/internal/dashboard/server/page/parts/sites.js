@@ -26,7 +26,6 @@ function errorRate({ Errors, ServiceID }) {
 const columns = (sites) => [
   {
     title: t.sites.site,
-    width: 35,
     value: (/** @type {Site} */ site) => site.Route,
     show: (/** @type {Site} */ site) => (site.Route.startsWith('*.') ? site.Route
       : html`<a href=${site.URL} target="_blank" rel="noreferrer">${site.Route}</a>`),
@@ -36,8 +35,8 @@ const columns = (sites) => [
     value: (/** @type {Site} */ site) => swarm.service(site.ServiceID).Name,
     show: (/** @type {Site} */ site) => html`<${ServiceLink} id=${site.ServiceID} />`,
   },
-  numberColumn(t.sites.requests, (/** @type {Site} */ site) => site.Requests, rate, { minor: false }),
-  numberColumn(t.sites.errors, (/** @type {Site} */ site) => site.Errors, rate, { minor: false, show: errorRate }),
+  numberColumn(t.sites.requests, (/** @type {Site} */ site) => site.Requests, rate),
+  numberColumn(t.sites.errors, (/** @type {Site} */ site) => site.Errors, rate, { show: errorRate }),
   ...(sites.some((site) => site.Limited)
     ? [numberColumn(t.sites.limited, (/** @type {Site} */ site) => site.Limited ?? 0, rate)] : []),
   numberColumn(t.sites.latency, (/** @type {Site} */ site) => site.Latency, roundTrip),

@@ -17,6 +17,7 @@ export function Terminal({ service }) {
   const open = session && !end;
 
   const leave = () => button.current.focus();
+  useEffect(() => screen.current?.scrollIntoView({ block: 'nearest' }), [session]);
   useEffect(() => session && attach(screen.current, session, { ended: setEnd, leave }), [session]);
 
   function submit(event) {

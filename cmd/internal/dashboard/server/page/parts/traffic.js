@@ -148,10 +148,10 @@ const Pairs = ({ pairs }) => html`
     side(t.column.from, 'From'),
     side(t.column.to, 'To'),
     numberColumn(t.column.sent, (pair) => pair.Sent, byteRate),
-    numberColumn(t.column.received, (pair) => pair.Received, byteRate, { minor: false }),
-    numberColumn(t.column.connections, (pair) => pair.Connections, rate, { width: 15 }),
+    numberColumn(t.column.received, (pair) => pair.Received, byteRate),
+    numberColumn(t.column.connections, (pair) => pair.Connections, rate),
     numberColumn(t.column.refused, (pair) => pair.Refusals,
-      (n) => html`<span class=${n ? 'error' : ''}>${rate(n)}</span>`, { minor: false }),
+      (n) => html`<span class=${n ? 'error' : ''}>${rate(n)}</span>`),
     numberColumn(t.column.retransmitted, (pair) => pair.Retransmissions, rate),
     numberColumn(t.column.roundTrip, (pair) => pair.RTT, roundTrip),
   ]} />`;

@@ -1,43 +1,45 @@
 // Deploys a Compose file, after its plan has been shown.
 import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
-import { go, route } from '../route.js';
-import { act, pause } from '../session.js';
+import { go } from '../route.js';
+import { act, begin, pause, storage } from '../session.js';
 import * as swarm from '../model.js';
 import { Card, Checkbox, Empty, Page } from '../parts/basics.js';
-import { announce, planLines } from '../parts/confirm.js';
+import { planLines } from '../parts/confirm.js';
 
 const maxFile = 4 << 20;
 const blank = { name: '', file: '', variables: '', prune: false };
-// What was last entered for each stack, as long as the page is open; that of a new stack is under "".
-const drafts = new Map();
-let draftOf = '';
+// What has been typed and not deployed, by the stack whose form it is; that of a new stack is under "". It crosses a
+// reload without the variables, which may be secrets.
+const drafts = new Map(storage((s) => JSON.parse(s.getItem('drafts'))));
+storage((s) => s.removeItem('drafts'));
+addEventListener('pagehide', () => {
+  const kept = [...drafts].filter(([, form]) => form.file).map(([stack, form]) => [stack, { ...form, variables: '' }]);
+  if (kept.length) storage((s) => s.setItem('drafts', JSON.stringify(kept)));
+});
+// What this page has last deployed, by stack.
+const deployed = new Map();
 
-export function prepareDeploy(stack) {
-  draftOf = stack;
-}
-
-export function Deploy() {
-  const [form, setForm] = useState(drafts.get(draftOf) ?? { ...blank, name: draftOf });
+export function Deploy({ id: draftOf = '' }) {
+  const [form, setForm] = useState(drafts.get(draftOf) ?? { ...blank, ...deployed.get(draftOf), name: draftOf });
   // planned is the form that the printed plan belongs to. Any change of the form asks for a new plan.
-  const [{ busy, printed, error, planned }, setResult] = useState({});
+  const [{ busy, printed, error, planned, stack: plannedStack }, setResult] = useState({});
   const result = useRef();
-  useEffect(() => void drafts.set(draftOf, form), [form]);
   useEffect(() => void ((planned || error) && result.current.focus()), [planned, error]);
   if (!swarm.may('stack.deploy')) return html`<${Page} title=${t.frame.nowhere} />`;
 
   // Returns what the command has printed and the name of the stack, or nothing if it has failed.
-  async function run(Do) {
+  async function run(Do, Title) {
     let text = '';
     let stack;
     const action = {
-      Do, Target: form.name.trim(), Content: form.file, Prune: form.prune,
-      Variables: form.variables.split('\n').map((line) => line.trim()).filter(Boolean),
+      Do, Title, Target: form.name.trim(), Content: form.file, Prune: form.prune, Variables: form.variables,
     };
     setResult({ busy: true });
     try {
       const show = (all) => setResult({ busy: true, printed: (text = all) });
-      await act(action, show, t.confirm.lost, (name) => (stack = name));
+      const listeners = { printed: show, heard: (m) => (stack ??= m.Stack), shown: () => result.current };
+      await (Title ? begin : act)(action, listeners);
       return { text, stack };
     } catch (e) {
       setResult({ printed: text, error: e.message });
@@ -48,21 +50,22 @@ export function Deploy() {
   async function plan(event) {
     event.preventDefault();
     const done = await run('stack.plan');
-    if (done) setResult({ printed: done.text, planned: form });
+    if (done) setResult({ printed: done.text, planned: form, stack: done.stack });
   }
 
   async function deploy() {
-    const done = await run('stack.deploy');
-    if (!done) return;
-    const { stack } = done;
-    drafts.delete('');
-    drafts.set(stack, form);
-    for (let i = 0; i < 20 && !swarm.stacks().some((one) => one.Name === stack); i++) await pause(100);
-    announce(t.deploy.done(stack));
-    if (route()[0] === 'deploy') go('stacks', stack);
+    const stack = plannedStack;
+    if (!(await run('stack.deploy', t.deploy.title(stack)))) return;
+    drafts.delete(draftOf);
+    deployed.set(stack, form);
+
+    const exists = () => swarm.stacks().some((one) => one.Name === stack);
+    for (let i = 0; i < 100 && !exists(); i++) await pause(100);
+    if (result.current && exists()) go('stacks', stack);
+    else setResult({});
   }
 
-  const change = (values) => setForm((now) => ({ ...now, ...values }));
+  const change = (values) => setForm((now) => drafts.set(draftOf, { ...now, ...values }).get(draftOf));
   const bound = (key) => ({ value: form[key], spellcheck: false, onInput: (e) => change({ [key]: e.target.value }) });
   async function choose({ target: { files: [file] } }) {
     if (file?.size > maxFile) setResult({ error: t.confirm.tooLarge });

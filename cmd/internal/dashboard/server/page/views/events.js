@@ -1,7 +1,7 @@
 // What has happened, the latest first.
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
-import { to } from '../route.js';
+import { to, useParameter } from '../route.js';
 import { ago, clock, image, moment } from '../format.js';
 import { derived } from '../store.js';
 import * as swarm from '../model.js';
@@ -34,7 +34,7 @@ const entries = derived(['events', 'tasks', 'services', 'nodes'], (events) =>
     .sort((a, b) => b.Time - a.Time));
 
 export function Events() {
-  const [query, setQuery] = useState('');
+  const [query, setQuery] = useParameter('filter');
   const [length, setLength] = useState(pageSize);
   const word = query.toLowerCase();
   const found = entries().filter((e) => `${e.kind} ${e.name} ${e.text}`.toLowerCase().includes(word));

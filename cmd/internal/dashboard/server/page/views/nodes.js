@@ -26,9 +26,9 @@ export const Nodes = () => html`
     <${Card}>
       <${Table} name=${t.section.nodes} rows=${swarm.nodes()} columns=${[
         nameColumn,
-        { title: t.column.state, value: nodeState, show: (n) => html`<${NodeBadge} node=${n} />`, width: 16 },
-        { title: t.column.role, value: nodeRole, width: 12 },
-        { title: t.column.address, value: (n) => n.Addr, width: 18, minor: true },
+        { title: t.column.state, value: nodeState, show: (n) => html`<${NodeBadge} node=${n} />` },
+        { title: t.column.role, value: nodeRole },
+        { title: t.column.address, value: (n) => n.Addr },
         numberColumn(t.column.tasks, taskCount, count),
         numberColumn(t.column.cpu, (n) => swarm.nodeStats(n.ID)?.CPU, cores),
         numberColumn(t.column.memory, memoryShare, percent),

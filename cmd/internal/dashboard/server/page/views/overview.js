@@ -8,6 +8,7 @@ import { Page } from '../parts/basics.js';
 import { Icon } from '../parts/icons.js';
 import { Machine, Paths } from '../parts/machines.js';
 import { Problems } from '../parts/problems.js';
+import { Safety } from '../parts/safety.js';
 import { Sites } from '../parts/sites.js';
 import { Traffic } from '../parts/traffic.js';
 import { DeployLink } from './stacks.js';
@@ -25,6 +26,7 @@ export function Overview() {
       ${!problems.length && swarm.live() && html`
         <p class="fine"><${Icon} name="check" />${t.problems.none} ${!swarm.services().length && t.overview.empty}</p>`}
       <${Totals} />
+      <${Safety} />
       <${Sites} />
       ${swarm.services().length > 0 && html`<${Traffic} pairs=${swarm.traffic()} />`}
       <section>

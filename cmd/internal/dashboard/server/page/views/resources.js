@@ -16,21 +16,22 @@ function withUsers(rows, field, key = 'ID') {
   return rows.map((row) => ({ ...row, Users: (users.get(row[key]) ?? []).map(([, s]) => s) }));
 }
 
-const nameColumn = { title: t.column.name, value: (row) => row.Name, width: 26 };
+const nameColumn = { title: t.column.name, value: (row) => row.Name };
 const usersColumn = {
-  title: t.column.usedBy, value: (row) => row.Users.map((s) => s.Name).join(', '), minor: true,
+  title: t.column.usedBy, value: (row) => row.Users.map((s) => s.Name).join(', '),
   show: (row) => row.Users.length &&
     row.Users.slice(0, 8).map((s, i) => html`${i > 0 && ', '}<${ServiceLink} id=${s.ID} />`),
 };
 
 function List({ section, rows, columns, buttons, note, errors, empty }) {
+  const unread = store.table('unread').get(section);
   const hasButtons = swarm.may(`${section.slice(0, -1)}.remove`);
-  const all = hasButtons ? [...columns, { title: t.column.actions, show: buttons, width: 16 }] : columns;
+  const all = hasButtons ? [...columns, { title: t.column.actions, show: buttons }] : columns;
   return html`
     <${Page} title=${t.section[section]} note=${note}>
       <${Card}>
-        ${(errors ?? [store.table('unread').get(section)]).map((text) => text && html`<p class="error">${text}</p>`)}
-        <${Table} name=${t.section[section]} rows=${rows} columns=${all} empty=${empty} />
+        ${(errors ?? [unread]).map((text) => text && html`<p class="error">${text}</p>`)}
+        <${Table} name=${t.section[section]} rows=${rows} columns=${all} empty=${unread ? t.table.unknown : empty} />
       <//>
     <//>`;
 }
@@ -43,8 +44,8 @@ export const Networks = () => html`
     buttons=${(n) => !n.Ingress && !n.Users.length && html`<${Action} name="network.remove" of=${n} />`}
     columns=${[
       nameColumn,
-      { title: t.column.kind, value: (n) => kindOf(n).filter(Boolean).join(', '), width: 16, minor: true },
-      { title: t.column.subnet, value: (n) => n.Subnets?.join(', '), width: 14 },
+      { title: t.column.kind, value: (n) => kindOf(n).filter(Boolean).join(', ') },
+      { title: t.column.subnet, value: (n) => n.Subnets?.join(', ') },
       usersColumn,
     ]} />`;
 
@@ -83,15 +84,20 @@ function sizeOf({ Name, Set: set, UsageData: usage }) {
 }
 
 const sizeColumn = numberColumn(t.resources.size, (v) => v.Set?.Status?.Size || v.UsageData?.Size, bytes,
-  { show: sizeOf, width: 20 });
+  { show: sizeOf });
 
 const setColumns = [
   {
-    title: t.resources.copies, width: 24,
+    title: t.resources.copies,
     value: (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Copies?.length ?? 0,
     show: (/** @type {{Set?: VolumeSet}} */ v) => html`<${Copies} set=${v.Set} />`,
   },
 ];
+
+function withoutRows(answer, error) {
+  if (error || answer?.Warnings?.length) return t.table.unknown;
+  return answer ? t.table.none : t.table.loading;
+}
 
 export function Volumes() {
   const [changes, setChanges] = useState(0);
@@ -100,17 +106,17 @@ export function Volumes() {
   const rows = (Value?.Volumes ?? []).map((v) => ({ ...v, ID: `${v.NodeID}/${v.Name}` }));
   return html`
     <${List} section="volumes" rows=${withUsers(rows, 'Volumes', 'Name')} errors=${[error, ...(Value?.Warnings ?? [])]}
-      empty=${Value || error ? undefined : t.table.loading}
-      buttons=${(v) => !v.UsedBy?.length && html`
+      empty=${withoutRows(Value, error)}
+      buttons=${(v) => !v.UsedBy?.length && !v.Away && html`
         <${Action} name="volume.remove" of=${v} target=${v.Name} value=${v.NodeID}
           then=${() => setChanges(changes + 1)} />`}
       columns=${[
         nameColumn,
         {
-          title: t.column.node, value: (v) => v.Node, width: 16,
+          title: t.column.node, value: (v) => v.Node,
           show: (v) => html`<${NodeLink} id=${v.NodeID} /> ${v.Away && html`<small>${t.resources.away}</small>`}`,
         },
-        { title: t.column.driver, value: (v) => v.Driver, width: 12, minor: true },
+        { title: t.column.driver, value: (v) => v.Driver },
         sizeColumn,
         ...(rows.some((v) => v.Set) ? setColumns : []),
         {
@@ -127,19 +133,25 @@ export function NodeVolumes({ id }) {
     <${Card} title=${t.section.volumes}>
       ${[error, ...(Value?.Warnings ?? [])].map((text) => text && html`<p class="error">${text}</p>`)}
       <${Table} name=${t.section.volumes} rows=${withUsers(rows, 'Volumes', 'Name')} filter=${false}
-        empty=${Value || error ? undefined : t.table.loading} columns=${[nameColumn, sizeColumn, usersColumn]} />
+        empty=${withoutRows(Value, error)} columns=${[nameColumn, sizeColumn, usersColumn]} />
     <//>`;
 }
 
+// A rotation reaches the users of every version of a secret or config.
+function withReach(rows) {
+  const versions = swarm.groupBy(rows, (c) => c.Original);
+  return rows.map((c) => ({ ...c, Reached: [...new Set(versions.get(c.Original).flatMap((one) => one.Users))] }));
+}
+
 const contents = (kind, rows, field) => () => html`
-  <${List} section="${kind}s" rows=${withUsers(rows(), field)} note=${t.resources.values}
+  <${List} section="${kind}s" rows=${withReach(withUsers(rows(), field))} note=${t.resources.values}
     buttons=${(c) => html`
       ${!c.Users.length && html`<${Action} name="${kind}.remove" of=${c} />`}
       <${Action} name="${kind}.rotate" of=${c} target=${c.Name} />`}
     columns=${[
       nameColumn,
       usersColumn,
-      numberColumn(t.column.created, (c) => c.Created, (time) => html`<${Ago} time=${time} />`, { width: 12 }),
+      numberColumn(t.column.created, (c) => c.Created, (time) => html`<${Ago} time=${time} />`),
     ]} />`;
 
 export const Secrets = contents('secret', swarm.secrets, 'Secrets');

@@ -54,8 +54,8 @@ function summary(s, tone) {
 const Actions = ({ service: s }) => html`
   ${s.Runs?.Manual && html`<${Action} name="service.run" of=${s} />`}
   ${s.Replicas !== null && html`<${Action} name="service.scale" of=${s} value=${s.Replicas} />`}
-  <${Action} name="service.update" of=${s} value=${image(s.Image)} />
-  <${Action} name="service.restart" of=${s} />
+  <${Action} name="service.update" of=${s} value=${/:[^/]*$/.test(image(s.Image)) ? image(s.Image) : s.Image} />
+  ${!(s.Runs && idleJob(s)) && html`<${Action} name="service.restart" of=${s} />`}
   ${s.CanRollBack && html`<${Action} name="service.rollback" of=${{ ...s, PreviousImage: image(s.PreviousImage) }} />`}
   ${s.Replicas > 1 && html`<${Action} name="service.rebalance" of=${s} />`}
   <${Action} name="service.remove" of=${s} then=${() => go('services')} />`;

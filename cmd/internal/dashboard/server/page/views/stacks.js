@@ -13,7 +13,6 @@ import { Table, numberColumn } from '../parts/table.js';
 import { FailedRequests, LogSearch } from '../parts/search.js';
 import { Sites, sitesOf } from '../parts/sites.js';
 import { Traffic } from '../parts/traffic.js';
-import { prepareDeploy } from './deploy.js';
 
 const tone = (stack) => swarm.worst(stack.Services.map(swarm.serviceTone));
 const total = (stack, value) => swarm.sum(stack.Services, value);
@@ -29,7 +28,7 @@ const usage = (stack) => swarm.statsAnswer().Value && {
 };
 
 export const DeployLink = ({ stack = '' }) => swarm.may('stack.deploy') && html`
-  <a class="button" href=${to('deploy')} onClick=${() => prepareDeploy(stack)}>
+  <a class="button" href=${stack ? to('deploy', stack) : to('deploy')}>
     ${stack ? t.stacks.again : t.stacks.deploy}
   </a>`;
 
@@ -42,11 +41,11 @@ export const Stacks = () => html`
           show: (stack) => html`<${StackLink} name=${stack.Name} />`,
         },
         {
-          title: t.column.tasks, value: (stack) => t.tone[tone(stack)], width: 20,
+          title: t.column.tasks, value: (stack) => t.tone[tone(stack)],
           show: (stack) => html`<${Dot} tone=${tone(stack)} said /> ${running(stack)}`,
         },
         numberColumn(t.column.services, (stack) => stack.Services.length, count),
-        ...usageColumns(usage, false),
+        ...usageColumns(usage),
       ]} />
     <//>
   <//>`;

@@ -18,15 +18,15 @@ const sends = (w) => (w.Ping ? t.webhooks.ping(span(w.Ping)) : t.webhooks.proble
 const status = (w) => (w.Failure ? t.webhooks.failing(w.Failure) : t.webhooks.ok(w.Problems));
 
 const columns = () => [
-  { title: t.column.name, value: (/** @type {Webhook} */ w) => w.Name, width: 18 },
-  { title: t.column.type, value: (/** @type {Webhook} */ w) => w.Type, width: 10, minor: true },
-  { title: t.column.sends, value: sends, width: 22, minor: true },
+  { title: t.column.name, value: (/** @type {Webhook} */ w) => w.Name },
+  { title: t.column.type, value: (/** @type {Webhook} */ w) => w.Type },
+  { title: t.column.sends, value: sends },
   {
     title: t.column.state, value: status,
     show: (/** @type {Webhook} */ w) => html`<${Dot} tone=${w.Failure ? 'bad' : 'good'} /> ${status(w)}`,
   },
   numberColumn(t.column.created, (/** @type {Webhook} */ w) => Date.parse(w.Created),
-    (/** @type {number} */ time) => html`<${Ago} time=${time} />`, { width: 12 }),
+    (/** @type {number} */ time) => html`<${Ago} time=${time} />`),
 ];
 
 export function Webhooks() {
