@@ -29,8 +29,8 @@ func (r request) startRun() (any, error) {
 			return nil, apierr.Invalid("service %s is not a job: `meshswarm service restart` replaces its tasks, and "+
 				"`meshswarm run %[1]s COMMAND` runs a command beside them", name)
 		case !state.Scheduled(&old.Spec):
-			return nil, apierr.Invalid("job %s runs whenever it is updated: to run it on request instead, use "+
-				"`meshswarm service update --schedule manual %[1]s`", name)
+			return nil, apierr.Invalid("job %s runs whenever it is updated: `meshswarm service update --force %[1]s` "+
+				"runs it again, and with `--schedule manual` it runs only on request", name)
 		case !job.Manual:
 			return nil, apierr.Invalid("job %s runs only on its schedule: it has manual: false (%s)", name,
 				state.LabelManual)

@@ -108,7 +108,7 @@ func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
 	}
 	return errors.New(fmt.Sprintf("service %s does not %s: task %s ended %s (%s): %s\n",
 		name, ends, w.taskName(s, last), once, last.Status.State, why) +
-		fmt.Sprintf("The swarm continues according to the service's restart policy. See `meshswarm service ps "+
+		fmt.Sprintf("Its restart policy decides whether the swarm tries again. See `meshswarm service ps "+
 			"--no-trunc %[1]s`, then `meshswarm service update` or `meshswarm service rm %[1]s`.", name))
 }
 

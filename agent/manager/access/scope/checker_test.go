@@ -356,6 +356,10 @@ func TestServiceNames(t *testing.T) {
 	}
 }
 
+func certificateFor(domain string) string {
+	return fmt.Sprintf(`"Name":"shop_tls","Driver":{"Name":%q},`, state.CertificateDriver+domain)
+}
+
 func TestNewObjects(t *testing.T) {
 	custom := &state.Secret{ID: "custom", Spec: swarm.SecretSpec{Annotations: named("custom", "shop")}}
 	store := &state.VolumeSet{ID: "set", Policy: state.CopyPolicy{OffSite: "shop_store"}}
@@ -374,6 +378,11 @@ func TestNewObjects(t *testing.T) {
 		{"secret", `"Name":"shop_b",` + own + `,"meshswarm.version.of":"shop_eu_a"}`, "a version of shop_eu_a"},
 		{"secret", `"Name":"shop_b",` + own + `,"meshswarm.new":""}`, "the label meshswarm.new"},
 		{"secret", `"Name":"shop_b","Driver":{"Name":"vault"},` + own + `}`, "driver"},
+		{"secret", certificateFor("shop.test") + own + `}`, ""},
+		{"secret", certificateFor("mail.preview.test") + own + `}`, ""},
+		{"secret", certificateFor("bank.test") + own + `}`, "not one of yours"},
+		{"secret", certificateFor("taken.preview.test") + own + `}`, "taken"},
+		{"secret", certificateFor("*.preview.test") + own + `}`, "taken"},
 		{"secret", `"Name":"shop_eab",` + own + `}`, "taken"},
 		{"secret", `"Name":"shop_store",` + own + `}`, "taken"},
 		{"secret", `"Name":"shop_eu_A",` + own + `}`, "taken"},
