@@ -10,8 +10,10 @@ import (
 )
 
 // A login is tried when a service gets it, and then after these pauses, which cover the lives of CI jobs' tokens. After
-// that its registry is left alone.
+// that, only the login of a private image is tried again, after each loginRecheck until it is refused.
 var loginPauses = []time.Duration{15 * time.Minute, time.Hour, 4 * time.Hour, 16 * time.Hour}
+
+const loginRecheck = 24 * time.Hour
 
 // Logins checks the registry logins of services, and secures the images that need them. The logins of CI jobs expire
 // within minutes or hours, and after that nodes can only copy an image that a manager knows. So the leader pulls such
@@ -81,6 +83,10 @@ func (l *Logins) try(ctx context.Context, login Login, s loginState, leader bool
 	case cerrdefs.IsNotFound(err), cerrdefs.IsPermissionDenied(err):
 		return s // it was built here
 	}
+	if s.due.IsZero() && !s.public {
+		s.due = now.Add(loginRecheck)
+	}
+
 	if !leader || s.public {
 		return s
 	}

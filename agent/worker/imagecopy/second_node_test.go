@@ -133,8 +133,14 @@ func TestLogins(t *testing.T) {
 		for range loginPauses[1:] {
 			after(24 * time.Hour)
 		}
+		valid = ""
+		after(loginRecheck)
+		if l.Refusal(private) == "" || asked != 1 {
+			t.Errorf("a login that expires late: %d requests, %+v", asked, l.tried[private])
+		}
+		after(loginRecheck)
 		if asked > 0 {
-			t.Error("an idle swarm still asks the registry")
+			t.Error("the registry is still asked with a refused login")
 		}
 	}
 }
