@@ -67,9 +67,12 @@ func Load(ctx context.Context, from Source) (*Stack, error) {
 	l.namedByDir = l.Stack == ""
 	if l.namedByDir {
 		l.Stack = strings.Trim(loader.NormalizeProjectName(filepath.Base(l.dir)), "-_")
+		if l.Sealed {
+			return nil, errors.New("the stack has no name: type one, or write `name: …` at the top of the file")
+		}
 		const text = "the stack has no name: give one on the command line%s, or write `name: …` at the top of " +
 			"the file"
-		if CheckName(l.Stack) != nil || l.Sealed || l.Files[0] == stdin {
+		if CheckName(l.Stack) != nil || l.Files[0] == stdin {
 			return nil, fmt.Errorf(text, "")
 		} else if !l.NameFromDir {
 			return nil, fmt.Errorf(text, " (`meshswarm deploy "+l.Stack+"` names it after its directory)")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
@@ -49,10 +50,21 @@ func (t *timeline) follow(ctx context.Context, manager *client.Client, added fun
 
 func (t *timeline) add(e events.Message) {
 	e = allowlist.Copy(allowlist.Event, e)
-	row := eventRow{
+	t.insert(eventRow{
 		ID: fmt.Sprint(e.TimeNano, "-", e.Actor.ID, "-", e.Action), Time: e.TimeNano / 1e6,
 		Kind: string(e.Type), Action: string(e.Action), Object: e.Actor.ID, Attributes: e.Actor.Attributes,
-	}
+	})
+}
+
+// addLoss notes that the manager in use has stopped answering. The swarm has no event for a short outage.
+func (t *timeline) addLoss(manager string, at time.Time) {
+	t.insert(eventRow{
+		ID: fmt.Sprint(at.UnixNano(), "-", lost), Time: millis(at), Kind: "manager", Action: lost,
+		Attributes: map[string]string{"name": manager},
+	})
+}
+
+func (t *timeline) insert(row eventRow) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at, known := slices.BinarySearchFunc(t.rows, row, func(a, b eventRow) int {

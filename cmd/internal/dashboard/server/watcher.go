@@ -117,6 +117,9 @@ func (w *watcher) run(ctx context.Context) {
 		if r.wasLive {
 			failures = nil
 		}
+		if r.wasLive && ctx.Err() == nil && failure(name, err).State == lost {
+			past.addLoss(name, time.Now())
+		}
 		failures = append(failures[max(len(failures)+1-len(w.cfg.Managers), 0):], failure(name, err))
 		w.publish(linkTable(telling(failures)))
 		w.mu.Lock()
@@ -133,6 +136,8 @@ func failure(manager string, err error) link {
 		return link{State: leaderless, Manager: manager}
 	case errdefs.IsPermissionDenied(err):
 		return link{State: refused, Manager: manager, Error: err.Error()}
+	case client.IsErrConnectionFailed(err): // its text asks for Docker's daemon
+		return link{State: lost, Manager: manager, Error: "the manager does not answer"}
 	}
 	return link{State: lost, Manager: manager, Error: err.Error()}
 }

@@ -316,6 +316,8 @@ const steps = {
     await see(new RegExp(`Live from (?!${manager})`), state);
     await see(`The connection to ${manager} was lost`);
     await main().locator('.notice > div', { hasText: 'was lost' }).getByRole('button').click();
+    await visit('Events');
+    await see(`${manager} stopped answering this page`);
     await visit('Services', 'shop_client');
     await press('Remove');
     await confirm('Remove', 'cannot be undone');

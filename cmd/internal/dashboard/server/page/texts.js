@@ -196,7 +196,8 @@ export const t = {
     note: 'What the managers remember, and the failures of tasks that the swarm still lists.',
     onlyFailures: 'The failures of your tasks that the swarm still lists.',
     none: 'Nothing has happened yet.',
-    action: { create: 'created', update: 'changed', remove: 'removed' }, task: 'task',
+    action: { create: 'created', update: 'changed', remove: 'removed', lost: 'stopped answering this page' },
+    task: 'task',
     change: { updatestate: 'update' }, more: 'Show older events',
   },
   confirm: {

@@ -20,7 +20,7 @@ function ofEvent({ ID, Time, Kind, Action, Object: id, Attributes }) {
   const name = values.name || swarm.node(id)?.Name || id; // the first node is created before it has a name
   return {
     ID, Time, kind: Kind, id, name, text: changes.join(', ') || (t.events.action[Action] ?? Action),
-    tone: troubled ? 'bad' : ({ create: 'good', remove: 'idle' }[Action] ?? 'busy'),
+    tone: troubled ? 'bad' : ({ create: 'good', remove: 'idle', lost: 'bad' }[Action] ?? 'busy'),
   };
 }
 
