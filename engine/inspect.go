@@ -47,7 +47,11 @@ func (in *inspector) ContainerInspect(
 	}
 	host, driver := *c.HostConfig, in.runtimes.of(c).driver()
 	config := *c.Config
-	config.Hostname = in.table.hostnameLocked(c)
+	if mode := c.HostConfig.NetworkMode; config.Hostname == "" && mode.IsContainer() {
+		if other, err := in.table.findLocked(mode.ConnectedContainer()); err == nil { // else it is no longer known
+			config.Hostname = in.table.hostnameLocked(other)
+		}
+	}
 	return &container.InspectResponse{
 		ContainerJSONBase: &container.ContainerJSONBase{
 			ID: c.ID, Created: stamp(c.Created), Path: path, Args: args, State: c.stateLocked(), Image: c.Image,

@@ -169,6 +169,9 @@ func (n *node) testRecords(t *testing.T) {
 		if name == "running" || name == "restarting" || strings.HasPrefix(name, "keeper.") { // these ran
 			whole.State, whole.NetworkSettings, whole.RestartCount = nil, nil, 0
 		}
+		if whole.HostConfig.NetworkMode.IsContainer() { // the releases did not show its sandbox's
+			whole.Config.Hostname = ""
+		}
 		// 0.2 did not name the file.
 		if want := filepath.Join(whole.ID[:12], "etc", "resolv.conf"); !strings.HasSuffix(whole.ResolvConfPath, want) {
 			t.Errorf("%s has the ResolvConfPath %q", name, whole.ResolvConfPath)
