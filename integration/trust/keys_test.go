@@ -23,7 +23,7 @@ const (
 		networks.ipam.{driver config.gateway config.ip_range config.subnet}
 		.{image container_name links platform stop_signal tmpfs network_mode networks.aliases ports.name}
 		.{secrets configs volumes}.target .{secrets configs}.source .pre_start.image .triggers.schedule.{cron timezone}
-		.x-web.{host path redirect auth cert key} .x-copies.outside .x-egress secrets.x-certificate`
+		.x-web.{host path redirect auth cert key} .x-copies.outside .x-egress .x-certificate`
 
 	// typedKeys take only a number, a duration, a boolean, an address or a keyword.
 	typedKeys = `{configs secrets}.template_driver networks.{attachable enable_ipv4 enable_ipv6 internal}
