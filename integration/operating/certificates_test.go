@@ -64,7 +64,9 @@ func TestCertificatesForTasks(t *testing.T) {
 	if out, err := s.deploy(t, mailProject); err != nil || tasks() != before {
 		t.Errorf("the same files replace tasks: %v\n%s", err, out)
 	}
-	s.On(t, 1, "service", "update", "--env-add", "A=1", "shop_imap")
+	if out, err := s.deploy(t, strings.Replace(mailProject, "/dovecot]", "/dovecot, second]", 1)); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 
 	// Another CA is a reason for a renewal that a test need not wait for. Its first attempt may come before the name.
 	next := s.UseCA(t, acmetest.Options{})
