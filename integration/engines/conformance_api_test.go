@@ -19,14 +19,16 @@ const attachable = "networks: {default: {attachable: true}}"
 // apiCases are the cases of TestConformance about what Docker's tools ask an engine.
 var apiCases = []conformanceCase{
 	{
-		name: "volumes/tmpfs with a size",
+		name:        "volumes/tmpfs with a size",
+		notOnPodman: true,
 		service: `
 			volumes: ["memory:/v"]`,
 		rest: `volumes: {memory: {driver_opts: {type: tmpfs, device: tmpfs, o: "size=3m,uid=5,mode=700"}}}`,
 		check: prints("dd if=/dev/zero of=/v/a bs=1M count=10 2>/dev/null; stat -c %s /v/a; "+owners+"/v",
 			"3145728 5:0:700"),
 	}, {
-		name: "volumes/tmpfs with an owner",
+		name:        "volumes/tmpfs with an owner",
+		notOnPodman: true,
 		service: `
 			volumes: ["memory:/v"]`,
 		rest:  `volumes: {memory: {driver_opts: {type: tmpfs, device: tmpfs, o: "uid=5,gid=6,mode=770,noexec"}}}`,
@@ -60,8 +62,8 @@ var apiCases = []conformanceCase{
 			})
 		},
 	},
-	{name: "inspect/creates the same container", rest: attachable, check: checkRecreation},
-	{name: "networks/events and missing ones", rest: attachable, check: checkNetworkEvents},
+	{name: "inspect/creates the same container", rest: attachable, notOnPodman: true, check: checkRecreation},
+	{name: "networks/events and missing ones", rest: attachable, notOnPodman: true, check: checkNetworkEvents},
 	{name: "jobs/earlier runs", check: checkEarlierRuns},
 	{
 		name: "exec/without input",

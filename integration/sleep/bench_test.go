@@ -57,15 +57,16 @@ func BenchmarkSleepWake(b *testing.B) {
 
 	// Docker's ports are outside the lab's network, so Compose's time ends without a request, which favors it.
 	peerFile := composeFile(b, strings.Replace(twoLevels(composePort), "    ports:", "    # ports:", 1))
+	docker := lab.DockerHost(b) // it cannot ask during the cleanup
 	compose := func(args ...string) {
 		args = append([]string{"--project-name", "sleep-bench", "--file", peerFile}, args...)
-		out, err := lab.Command("docker-compose", []string{"DOCKER_HOST=" + lab.DockerHost(b)}, args...)
+		out, err := lab.Command("docker-compose", []string{"DOCKER_HOST=" + docker}, args...)
 		if err != nil {
 			b.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
 	builder := images.Builder{Dir: "bin/images", Out: b.Output()}
-	check(b, builder.Ensure(b.Context(), lab.Connect(b, lab.DockerHost(b)), images.Shell))
+	check(b, builder.Ensure(b.Context(), lab.Connect(b, docker), images.Shell))
 	compose("up", "--detach", "--pull", "never")
 	b.Cleanup(func() { compose("down") })
 

@@ -19,7 +19,7 @@ setInterval(() => {
 const browser = await startBrowser(setup.chromium);
 try {
   const page = await open(browser, await startDashboard(setup.program, setup.admin).link());
-  await page.setViewportSize({ width: 1240, height: 900 });
+  await page.setViewportSize({ width: 1240, height: 1040 });
   // Six pairs talk, and the problems and the load of the start are over.
   await page.waitForFunction(() => document.querySelectorAll('.traffic g.busy').length === 6 &&
     document.querySelector('.fine') && !document.querySelector('.meter :is(.warn, .bad)'));
