@@ -32,10 +32,11 @@ func (r request) oneOffRevision(
 	}
 
 	beside = v.Task(spec.Beside)
+	isReplica := beside != nil && beside.ServiceID == s.ID && !beside.Hook
 	switch own := state.OwnNetworkOf(&s.Spec.TaskTemplate); {
 	case spec.Image == "" || len(spec.Volumes) > 0:
 		return nil, nil, apierr.Invalid("a tool beside a task needs an image, and takes no volumes")
-	case beside == nil || beside.ServiceID != s.ID || beside.Hook || !hasNetwork(beside):
+	case !isReplica || !hasNetwork(beside):
 		return nil, nil, apierr.Conflict("service %s has no such task that runs", s.Spec.Name)
 	case own != "" && own != network.NetworkHost:
 		return nil, nil, apierr.Invalid("service %s is in the network %s of its engine, which a tool cannot share",

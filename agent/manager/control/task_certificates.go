@@ -89,7 +89,8 @@ func hasPrevious(v state.View, s *state.Service, c *state.Certificate) bool {
 	}
 	return slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool {
 		runs := t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
-		return runs && !t.OneOff && !t.Hook && t.RunningAt.Before(c.Renewed)
+		isReplica := !t.OneOff && !t.Hook
+		return runs && isReplica && t.RunningAt.Before(c.Renewed)
 	})
 }
 
