@@ -16,9 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 )
 
-// actionTimeout limits the wait for the outcome of a change.
-const actionTimeout = 6 * time.Hour
-
 // maxPrinted is how much of the end of a command's messages is kept for its outcome, in bytes.
 const maxPrinted = 4000
 
@@ -51,7 +48,7 @@ type action struct {
 }
 
 // commandLines has the command line of each action except deploys. What the page has sent is behind "=" or "--", so it
-// never becomes a flag.
+// never becomes a flag. Each command waits for as long as its change takes.
 var commandLines = map[string]string{
 	"service.scale":     "service scale -- {target}={value}",
 	"service.update":    "service update --image={value} -- {target}",
@@ -68,8 +65,8 @@ var commandLines = map[string]string{
 	"node.remove":       "node rm -- {target}",
 	"stack.rollback":    "stack rollback --force -- {target} {value}",
 	"stack.undo-plan":   "stack rollback --dry-run -- {target} {value}",
-	"stack.stop":        "stack stop -- {target}",
-	"stack.start":       "stack start -- {target}",
+	"stack.stop":        "stack stop --wait-timeout=0 -- {target}",
+	"stack.start":       "stack start --wait-timeout=0 -- {target}",
 	"stack.remove":      "stack rm -- {target}",
 	"network.remove":    "network rm -- {target}",
 	"volume.remove":     "volume rm --node={value} -- {target}",
@@ -146,8 +143,9 @@ func respond(out *sender, input []byte, run func(Streams) error) {
 	_ = out.send(end)
 }
 
-// act carries out an action. It continues when the page is closed, but not beyond ctx. It is never repeated at another
-// manager, because the first one may have done it.
+// act carries out an action. It continues when the page is closed, but not beyond ctx. It has no time limit, because
+// the swarm would go on with a change that the page had reported as failed. It is never repeated at another manager,
+// because the first one may have done it.
 func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	var a action
 	if err := jsonbody.Decode(r.Body, maxBody, &a); err != nil {
@@ -155,8 +153,6 @@ func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request
 		return
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
-	defer cancel()
 	defer s.watcher.refresh()
 
 	if a.Do == "dismiss" {

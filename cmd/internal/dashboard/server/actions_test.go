@@ -1,15 +1,21 @@
 package server
 
 import (
+	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/docker/docker/client"
 	"golang.org/x/net/websocket"
+
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 func TestActions(t *testing.T) {
@@ -17,6 +23,8 @@ func TestActions(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"Do":"service.scale","Target":"a","Value":"3"}`:  `["service" "scale" "--" "a=3"] .`,
 		`{"Do":"service.run","Target":"a"}`:                `["service" "run" "--" "a"] .`,
+		`{"Do":"stack.stop","Target":"a"}`:                 `["stack" "stop" "--wait-timeout=0" "--" "a"] .`,
+		`{"Do":"stack.start","Target":"a"}`:                `["stack" "start" "--wait-timeout=0" "--" "a"] .`,
 		`{"Do":"stack.rollback","Target":"a","Value":"2"}`: `["stack" "rollback" "--force" "--" "a" "2"] .`,
 		`{"Do":"service.update","Target":"--help","Value":"x --env-add {target}"}`: `["service" "update" ` +
 			`"--image=x --env-add {target}" "--" "--help"] .`,
@@ -55,6 +63,39 @@ func TestActions(t *testing.T) {
 			t.Errorf("%s:\n got %s\nwant %s", body, got, want)
 		}
 	}
+}
+
+// slowCommands succeed after a time, unless their context ends first.
+type slowCommands struct {
+	echoCommands
+	duration time.Duration
+}
+
+func (c slowCommands) Run(ctx context.Context, _ *client.Client, _ []string, _ Streams) error {
+	select {
+	case <-time.After(c.duration):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// TestLongAction: a job or an update can take days, and its outcome is still the command's own.
+func TestLongAction(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		const week = 7 * 24 * time.Hour
+		cfg := Config{Managers: []*client.Client{nil}, Commands: slowCommands{duration: week}}
+		s := &Server{cfg: cfg, watcher: newWatcher(cfg), outcomes: newOutcomes()}
+		want := outcome{ID: "1", Title: "Run import", Ended: millis(time.Now().Add(week))}
+
+		body := strings.NewReader(`{"Do":"service.run","Title":"Run import","Target":"import"}`)
+		s.act(t.Context(), httptest.NewRecorder(), httptest.NewRequest("POST", "/api/action", body))
+
+		tables, _ := s.outcomes.latest()
+		if got := tables["outcomes"]["1"]; !bytes.Equal(got, encode(want)) {
+			t.Errorf("the outcome of an action that takes a week is %s, want %s", got, encode(want))
+		}
+	})
 }
 
 func TestOutcomes(t *testing.T) {
