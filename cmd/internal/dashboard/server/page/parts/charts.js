@@ -2,9 +2,11 @@
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { byteRate, bytes, clock, cores, count, rate } from '../format.js';
+import { useParameter } from '../route.js';
 import { Card, Empty, NoStats } from './basics.js';
 
 const s = t.stats;
+const hour = '3600';
 // least is the lowest top of the scale, so that noise stays flat. A line is its column, its name and its tone.
 const charts = [
   { title: s.cpu, unit: s.cpuUnit, format: cores, least: 0.05, lines: [['CPU']] },
@@ -17,7 +19,8 @@ const charts = [
 
 // answer is that of a lookup.
 export function History({ answer }) {
-  const [range, setRange] = useState(3600);
+  const [chosen, setRange] = useParameter('range', hour);
+  const range = Number(Object.hasOwn(s.ranges, chosen) ? chosen : hour);
   const [cursor, setCursor] = useState();
   const history = answer.Value?.History;
   const all = history?.Times ?? [];
@@ -26,12 +29,12 @@ export function History({ answer }) {
   const ranges = html`
     <div class="choice" role="group" aria-label=${s.range}>
       ${Object.entries(s.ranges).map(([seconds, name]) => html`
-        <button aria-pressed=${range === Number(seconds)} onClick=${() => setRange(Number(seconds))}>${name}</button>`)}
+        <button aria-pressed=${range === Number(seconds)} onClick=${() => setRange(seconds)}>${name}</button>`)}
     </div>`;
   return html`
     <${Card} title=${s.title} aside=${times.length > 1 && ranges}>
       <${NoStats} answer=${answer} />
-      ${!answer.Error && times.length < 2 && html`<${Empty}>${s.waiting}<//>`}
+      ${!answer.Error && times.length < 2 && html`<${Empty}>${answer.Value ? s.waiting : t.table.loading}<//>`}
       ${times.length > 1 && html`
         <div class="charts">
           ${charts.map((chart) => html`

@@ -1,7 +1,7 @@
 // The tables of services and of tasks, which several views have.
-import { html, useState } from '../ui.js';
+import { html } from '../ui.js';
 import { t } from '../texts.js';
-import { to } from '../route.js';
+import { to, useParameter } from '../route.js';
 import { bytes, cores, image, moment } from '../format.js';
 import * as swarm from '../model.js';
 import { Ago, Badge, Checkbox, Dot, NodeLink, ServiceLink, replicas } from './basics.js';
@@ -47,7 +47,8 @@ export const ServiceTable = ({ services }) => html`
 
 // usage has the numbers of running tasks, if the view knows them.
 export function TaskTable({ tasks, usage, withEnded = false }) {
-  const [all, setAll] = useState(withEnded);
+  const [ended, setEnded] = useParameter('ended', String(withEnded));
+  const all = ended === 'true';
   const used = new Map(usage?.map((u) => [u.ID, u]));
   const columns = [
     {
@@ -68,5 +69,5 @@ export function TaskTable({ tasks, usage, withEnded = false }) {
   ];
   return html`
     <${Table} name=${t.section.tasks} columns=${columns} rows=${all ? tasks : tasks.filter(swarm.current)}
-      tools=${html`<${Checkbox} checked=${all} onChange=${setAll}>${t.service.ended}<//>`} />`;
+      tools=${html`<${Checkbox} checked=${all} onChange=${(on) => setEnded(String(on))}>${t.service.ended}<//>`} />`;
 }

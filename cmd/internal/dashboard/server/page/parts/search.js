@@ -87,8 +87,9 @@ function Search({ subject, fixed, none, view }) {
     keepUntil(form.until);
     setSent({ ...form, at: Date.now() });
   };
-  const saveLines = () => save((subject.service ?? subject.stack)?.Name, lines.map((line) =>
-    ({ time: line.Time, task: t.search.task(line).split('@')[0], node: line.Node, text: line.Text })));
+  const saveLines = () => save((subject.service ?? subject.stack)?.Name, lines.map((line) => ({
+    time: line.Time, task: t.search.task(line).split('@')[0], node: line.Node, text: line.Text.replace(controls, ''),
+  })));
   const status = found?.Error ? '' : `${t.search.count(lines.length, found?.More)} ${t.search.asOf(clock(sent.at))}`;
   return html`
     <${Card}>

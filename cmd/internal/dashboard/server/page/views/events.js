@@ -6,6 +6,7 @@ import { ago, clock, image, moment } from '../format.js';
 import { derived } from '../store.js';
 import * as swarm from '../model.js';
 import { Card, Dot, Empty, Page } from '../parts/basics.js';
+import { wordsOf } from '../parts/table.js';
 
 const pageSize = 100;
 
@@ -36,8 +37,11 @@ const entries = derived(['events', 'tasks', 'services', 'nodes'], (events) =>
 export function Events() {
   const [query, setQuery] = useParameter('filter');
   const [length, setLength] = useState(pageSize);
-  const word = query.toLowerCase();
-  const found = entries().filter((e) => `${e.kind} ${e.name} ${e.text}`.toLowerCase().includes(word));
+  const words = wordsOf(query);
+  const found = entries().filter((e) => {
+    const text = `${e.kind} ${e.name} ${e.text}`.toLowerCase();
+    return words.every((word) => text.includes(word));
+  });
   const label = t.table.filter(t.section.events);
   const name = (e) => {
     const section = swarm.service(e.id) ? 'services' : swarm.node(e.id) && 'nodes';
