@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
@@ -26,6 +27,7 @@ func TestDashboard(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "node_modules")); err != nil {
 		skiptest.Lacks(t, "%v (scripts/tools.sh installs it)", err)
 	}
+	store, key := backupFiles(t)
 	l := lab.New(t, 3, 3)
 	l.DetectFailures(t)
 	l.UseWebPorts(t)
@@ -39,7 +41,7 @@ func TestDashboard(t *testing.T) {
 	}
 	setup, err := json.Marshal(map[string]string{
 		"chromium": chromium, "program": l.Binary, "lab": l.Dir, "admin": admin, "viewer": viewer,
-		"deployer": deployer, "entry": lab.Addr(2) + ":" + lab.HTTPPort,
+		"deployer": deployer, "entry": lab.Addr(2) + ":" + lab.HTTPPort, "store": store, "key": key,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -61,6 +63,22 @@ func TestDashboard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// backupFiles starts an S3 server, and returns the paths of the two files that `backup --outside` needs.
+func backupFiles(t *testing.T) (store, key string) {
+	t.Helper()
+	description, _ := snapshottest.S3(t)
+
+	dir := t.TempDir()
+	store = filepath.Join(dir, "outside.conf")
+	key = filepath.Join(dir, "backup.key")
+	for name, text := range map[string]string{store: description, key: "correct horse battery"} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return store, key
 }
 
 // browserOutput collects what the script prints, and tells the lab when the script kills a node.

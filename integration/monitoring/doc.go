@@ -2,7 +2,7 @@
 //
 // TestDashboard drives the page in Chromium with playwright-core, runs vi, less and top in its terminal, and checks its
 // views with axe-core. The steps are in testdata/browser, and scripts/tools.sh installs the tools. With
-// SCREENSHOTS=DIRECTORY it saves pictures of the terminal.
+// SCREENSHOTS=DIRECTORY it saves pictures of the terminal, and of views at several widths. rclone serves its backup.
 //
 // To take the README's picture again, preferably on an idle machine:
 //

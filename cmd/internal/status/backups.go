@@ -3,185 +3,34 @@ package status
 import (
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
-	"github.com/meshswarm/meshswarm/state"
 )
 
-// walLag is how far the WAL in an off-site store may be behind while its uploads work.
-const walLag = time.Minute
-
-// statusBackup is what the loss of all machines would cost some volumes of a set. Durations are in seconds.
-type statusBackup struct {
-	// Volumes are names of volumes, or paths. Node is set if they are those of one node, and others may have their own.
-	Volumes []string
-	Node    string
-	// LeftOut says why they are not in the backup.
-	LeftOut string
-	// Loss is the longest time whose writes the off-site store may lack. It is nil if the store has nothing.
-	Loss *int64
-	// Every is the time between two uploads, and 0 if there are none. WAL is set if they are of PostgreSQL's WAL.
-	Every int64
-	WAL   bool
-	// MayBeNewer is set if a restored swarm knows Loss only from its backup. The real loss is usually smaller.
-	MayBeNewer bool
-
-	// sentWAL is set if the volumes are known to have sent WAL.
-	sentWAL bool
-}
-
-// statusBackups lists the sets that services use and what is in no backup, unless nothing goes to an off-site store.
-func statusBackups(nodes []swarm.Node, stats api.Stats, now time.Time) []statusBackup {
-	out, sets := []statusBackup{}, stats.VolumeSets
-	goesOffSite := func(s *state.VolumeSet) bool { return s.Policy.OffSite != "" }
-	if stats.Backups == nil && !slices.ContainsFunc(sets, goesOffSite) {
-		return out
-	}
-	for _, s := range sets {
-		if len(s.Volumes) == 0 || len(s.Users) == 0 || !s.Policy.Active() {
-			continue
-		}
-		// A holder that is lost or has stopped may not have been able to report that the store has fallen behind.
-		holderRuns := !s.Status.Stopping && slices.ContainsFunc(nodes, func(n swarm.Node) bool {
-			return n.ID == s.Holder && n.Status.State == swarm.NodeStateReady
-		})
-		c := s.Copy(state.OffSite)
-		c.Following = c.Following && holderRuns && c.Err == ""
-		add := func(volumes []string) {
-			b := backupOf(s, volumes, c, now)
-			b.Node = s.HolderName
-			b.MayBeNewer = !s.HasFinal(state.OffSite) && health.StoreMayBeNewer(s, nodes)
-			if !stats.Restored.IsZero() { // the swarm only reads the store
-				b.Every = 0
-			}
-			out = append(out, b)
-		}
-		others := slices.DeleteFunc(slices.Clone(s.Volumes), func(name string) bool { return name == s.Status.WAL })
-		if len(others) == 0 || len(others) == len(s.Volumes) {
-			add(s.Volumes)
-			continue
-		}
-		add([]string{s.Status.WAL})
-		c.Following, c.WAL = false, time.Time{} // the WAL does nothing for the set's other volumes
-		add(others)
-	}
-	out = withGaps(out, stats.BackupGaps)
-	sortNaturally(out, func(b statusBackup) string { return b.Volumes[0] + " " + b.Node })
-	return out
-}
-
-// withGaps adds the volumes and paths that are in no backup. A replicated volume has its row already.
-func withGaps(backups []statusBackup, gaps []state.BackupGap) []statusBackup {
-	sets := len(backups)
-
-	for _, found := range gaps {
-		g := api.Gap(found)
-		if g.IsImage() {
-			continue
-		}
-
-		hasIt := func(b statusBackup) bool { return b.Node == "" && b.Every == 0 && slices.Contains(b.Volumes, g.Name) }
-		if i := slices.IndexFunc(backups[:sets], hasIt); i >= 0 {
-			backups[i].LeftOut = g.Why()
-			continue
-		}
-
-		name := g.Name
-		if name == "" || g.Cause == state.GapDropped { // viewers get no paths of a machine
-			name = g.Service + ":" + g.Target
-		}
-		backups = append(backups, statusBackup{Volumes: []string{name}, Node: g.Node, LeftOut: g.Why()})
-	}
-
+// statusBackups returns what the loss of all machines would cost, sorted by volume.
+func statusBackups(nodes []swarm.Node, stats api.Stats, now time.Time) []health.Backup {
+	backups := health.Backups(nodes, stats, now)
+	sortNaturally(backups, func(b health.Backup) string { return b.Volumes[0] + " " + b.Node })
 	return backups
 }
 
-// backupOf describes volumes of a set that have the backup c in the off-site store.
-func backupOf(s *state.VolumeSet, volumes []string, c state.VolumeCopy, now time.Time) statusBackup {
-	b := statusBackup{WAL: c.Following}
-	for _, volume := range volumes {
-		b.Volumes = append(b.Volumes, s.Member(volume))
-	}
-	b.sentWAL = !c.WAL.IsZero() || slices.Contains(volumes, s.Status.WAL)
-	if b.WAL {
-		b.Every = seconds(walLag)
-	} else if s.Policy.OffSite != "" {
-		b.Every = seconds(max(s.Policy.Every, s.Status.Every, s.Policy.OffSiteEvery))
-	}
-	switch {
-	case c.Snapshot == "":
-	case s.HasFinal(state.OffSite):
-		b.Loss = new(int64(0))
-	case b.WAL:
-		b.Loss = new(seconds(walLag))
-	default:
-		b.Loss = new(max(seconds(now.Sub(c.UpTo(now))), 1))
-	}
-	return b
-}
-
-func seconds(d time.Duration) int64 { return int64(d / time.Second) }
-
-// minutes rounds seconds up, so that `status --watch` has no news each second: 5m, 1h, 1h30m.
-func minutes(seconds int64) string {
-	all := (seconds + 59) / 60
-	switch hours, rest := all/60, all%60; {
-	case hours == 0:
-		return fmt.Sprintf("%dm", rest)
-	case rest == 0:
-		return fmt.Sprintf("%dh", hours)
-	default:
-		return fmt.Sprintf("%dh%dm", hours, rest)
-	}
-}
-
-func (b statusBackup) lossText() string {
-	switch {
-	case b.MayBeNewer && b.sentWAL:
-		return "unknown: the store may have newer data and WAL than this restored swarm knows of"
-	case b.MayBeNewer:
-		return "unknown: the store may have newer data than this restored swarm knows of"
-	case b.Loss == nil && b.LeftOut != "":
-		return "everything, because " + b.LeftOut
-	case b.Loss == nil:
-		return "everything"
-	case *b.Loss == 0:
-		return "nothing"
-	}
-	return "the last " + minutes(*b.Loss)
-}
-
-func (b statusBackup) uploadsText() string {
-	switch {
-	case b.Every == 0:
-		return "none"
-	case b.WAL:
-		return "WAL every " + minutes(b.Every)
-	}
-	return "every " + minutes(b.Every)
-}
-
-func printBackups(table io.Writer, backups []statusBackup) {
+func printBackups(table io.Writer, backups []health.Backup) {
 	if len(backups) == 0 {
 		return
 	}
+
 	fmt.Fprintln(table, "\nVOLUMES\tOFF-SITE UPLOADS\tLOSING ALL MACHINES NOW COSTS")
-	hasWAL, hasSlower := false, false
+	var hasWAL, hasSlower bool
 	for _, b := range backups {
-		names := strings.Join(b.Volumes, ", ")
-		if b.Node != "" {
-			names += " on " + b.Node
-		}
-		printCells(table, names, b.uploadsText(), b.lossText())
+		printCells(table, b.Name(), b.UploadsText(), b.LossText())
 		hasWAL = hasWAL || b.WAL
-		hasSlower = hasSlower || b.Every > seconds(walLag)
+		hasSlower = hasSlower || b.LagsBehindWAL()
 	}
+
 	if hasWAL && hasSlower {
 		fmt.Fprintln(table, "A recovered database may refer to files that an older volume lacks: `outside-every` in "+
 			"x-copies uploads more often.")

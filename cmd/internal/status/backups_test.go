@@ -94,7 +94,7 @@ func TestCostAfterRestore(t *testing.T) {
 			Copies:    []state.VolumeCopy{{Node: state.OffSite, Snapshot: "a", Taken: c.taken, WAL: c.wal}},
 		}}}
 		b := statusBackups([]swarm.Node{manager}, stats, now)[0]
-		if got := b.uploadsText() + " | " + b.lossText(); got != c.want {
+		if got := b.UploadsText() + " | " + b.LossText(); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -45,7 +45,7 @@ type swarmStatus struct {
 	// Sleepers has the stacks with an idle time.
 	Sleepers map[string]api.Sleeper
 	// Backups has the volume sets, if the swarm has any off-site backups.
-	Backups []statusBackup
+	Backups []health.Backup
 	// Verification has the schedule of `backup --verify`, and its last outcome.
 	Verification state.Verification
 
@@ -207,7 +207,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	s := &swarmStatus{
 		Node:     statusSelf{ID: in.NodeID, Hostname: info.Name, Addr: in.NodeAddr, State: in.LocalNodeState},
 		Problems: []health.Problem{}, Nodes: []statusNode{}, Services: []statusService{},
-		OlderDefaults: map[string][]string{}, Sleepers: map[string]api.Sleeper{}, Backups: []statusBackup{},
+		OlderDefaults: map[string][]string{}, Sleepers: map[string]api.Sleeper{}, Backups: []health.Backup{},
 	}
 	if in.LocalNodeState != swarm.LocalNodeStateActive {
 		s.Node.Error = cmp.Or(in.Error, string(in.LocalNodeState))

@@ -7,7 +7,7 @@
 //   - assets.go serves the directory page, which is embedded: plain ES modules, without libraries.
 //   - watcher.go reads the swarm while a page is open, and switches to the next manager if one is lost. read.go reads
 //     it once, through agent/api/allowlist, and rows.go turns the objects into what the page shows. runs.go does
-//     so for the runs of jobs.
+//     so for the runs of jobs, and safety.go for what a disaster would cost.
 //   - A snapshot is tables of rows in JSON (snapshot.go). stream.go sends each page the rows that differ from the
 //     snapshot that it has. A slow page skips snapshots, so nothing waits for it.
 //   - lookup.go passes on the answers that only one view needs: history, volumes, the scheduler's explanation.

@@ -174,6 +174,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 		}
 	}
 	tables["problems"] = table{"": encode(problems)}
+	tables["safety"] = safetyTable(o.nodes, o.stats, time.Now())
 	return tables, nil
 }
 

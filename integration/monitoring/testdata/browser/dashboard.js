@@ -1,12 +1,12 @@
-// The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin, viewer and
-// deployer, and with entry, the address of a node's HTTP port.
+// The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin, viewer, deployer,
+// store and key, and with entry, the address of a node's HTTP port.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { useAsDeployer } from './deployer.js';
 import { inspect, open, startBrowser, startDashboard } from './harness.js';
-import { checkOutcomes, checkWidths, followThroughFaults } from './truth.js';
+import { checkAddresses, checkOutcomes, checkSafety, checkWidths, followThroughFaults } from './truth.js';
 import { checkRenderer } from './renderer.js';
 import { useSearch } from './search.js';
 import { expendable, useTerminal } from './terminal.js';
@@ -267,6 +267,10 @@ const steps = {
   'no table is cut off, at any width': () => checkWidths(page, visit),
 
   'actions end with their outcomes, and addresses keep filters': () => checkOutcomes(page, visit, run, image),
+
+  'addresses keep what a view shows': () => checkAddresses(page, visit),
+
+  'the overview says what a disaster would cost': () => checkSafety(page, visit, run, { ...setup, image }),
 
   async 'a viewer gets no button, log or terminal, and sees that the access has ended'() {
     const viewers = startDashboard(setup.program, setup.viewer);

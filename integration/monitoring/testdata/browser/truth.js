@@ -1,13 +1,22 @@
 // The steps of TestDashboard which check that the page hides nothing, and claims nothing that it does not know.
 import assert from 'node:assert/strict';
-import { inspect } from './harness.js';
+import { inspect, patience } from './harness.js';
 
 /** @import { Page } from 'playwright-core' */
 /** @typedef {(section: string, name?: string) => Promise<void>} Visit */
 /** @typedef {(...args: string[]) => Promise<string>} Run */
 
 /**
- * With SCREENSHOTS, it leaves a picture of each view in that directory.
+ * Leaves a picture of the page in the directory that SCREENSHOTS names, if it is set.
+ * @param {Page} page
+ * @param {string} name
+ */
+async function photograph(page, name) {
+  const directory = process.env.SCREENSHOTS;
+  if (directory) await page.screenshot({ path: `${directory}/${name}.png`, fullPage: true });
+}
+
+/**
  * @param {Page} page
  * @param {Visit} visit
  */
@@ -21,8 +30,7 @@ export async function checkWidths(page, visit) {
       await page.setViewportSize({ width, height: 900 });
       const cut = await page.locator('.rows').evaluateAll((all) =>
         all.filter((rows) => rows.scrollWidth > rows.clientWidth + 1).map((rows) => rows.ariaLabel));
-      const directory = process.env.SCREENSHOTS;
-      if (directory) await page.screenshot({ path: `${directory}/${section}-${width}.png`, fullPage: true });
+      await photograph(page, `${section}-${width}`);
       assert.deepEqual(cut, [], `${section} at ${width} px`);
     }
   }
@@ -63,6 +71,76 @@ export async function checkOutcomes(page, visit, run, image) {
   await press('Dismiss', failure);
   await failure.waitFor({ state: 'detached' });
   await run('service', 'rm', 'picky');
+}
+
+/**
+ * Changes what some views show, and reloads each.
+ * @param {Page} page
+ * @param {Visit} visit
+ */
+export async function checkAddresses(page, visit) {
+  const main = page.getByRole('main');
+
+  await visit('Services', 'shop_web');
+  await main.getByLabel('Show ended tasks').uncheck();
+  await main.getByRole('button', { name: '15 min' }).click();
+  await page.reload();
+  await main.getByRole('button', { name: '15 min', pressed: true }).waitFor();
+  assert.equal(await main.getByLabel('Show ended tasks').isChecked(), false);
+
+  await visit('Events');
+  await main.getByLabel('Filter events').fill('replicas shop_web');
+  await page.reload();
+  await main.getByText('replicas 1 → 2').waitFor();
+  assert.equal(await main.getByText('shop_broken').count(), 0);
+}
+
+/**
+ * Turns on the off-site backup and rehearses a recovery, while the overview is open.
+ * @param {Page} page
+ * @param {Visit} visit
+ * @param {Run} run
+ * @param {{image: string, store: string, key: string}} setup store and key are paths
+ */
+export async function checkSafety(page, visit, run, { image, store, key }) {
+  const volume = `archive-${process.pid}`;
+  const card = page.locator('.card', { hasText: 'If all machines were lost' });
+  const see = (/** @type {string | RegExp} */ text) => card.getByText(text).waitFor();
+
+  await run('service', 'create', '--name', 'archive', '--init', '--no-resolve-image', '--constraint',
+    'node.hostname==node1', '--mount', `source=${volume},target=/data`, image,
+    'sh', '-c', 'echo teapot >/data/orders; exec busybox sleep 999');
+  await visit('Overview');
+  await see('no off-site backup');
+
+  await run('backup', '--outside', store, '--passphrase-file', key);
+  await see('not rehearsed');
+  await see(new RegExp(`^${volume}: you would lose the last \\d+m\\.$`));
+
+  await run('backup', '--verify');
+  await see('recoverable');
+  await see(/^Backed up /);
+  await see(/^Passed /);
+
+  const before = page.viewportSize() ?? assert.fail('the page has no size');
+  for (const width of [360, 1280]) {
+    await page.setViewportSize({ width, height: 900 });
+    await photograph(page, `Backup-${width}`);
+    await inspect(page, `backup at ${width} px`);
+  }
+  await page.setViewportSize(before);
+
+  await run('backup', '--stop');
+  await see('no off-site backup');
+  await run('service', 'rm', 'archive');
+
+  // The engine outlives the lab. It refuses to remove the volume until the container is gone.
+  const remove = () => run('volume', 'rm', '--force', '--node', 'node1', volume).then(() => '', String);
+  const deadline = Date.now() + patience;
+  for (let error = await remove(); error; error = await remove()) {
+    assert.ok(Date.now() < deadline, error);
+    await page.waitForTimeout(500);
+  }
 }
 
 /**

@@ -2,65 +2,62 @@
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { ago } from '../format.js';
+import { store } from '../store.js';
 import * as swarm from '../model.js';
-import { Badge, Card, Facts } from './basics.js';
-
-/** @typedef {{Node: string, Taken?: string, WAL?: string, Following?: boolean}} Copy */
-/**
- * @typedef {object} Stats
- * @property {{Last?: string, Err?: string}} [Backups]
- * @property {{Name?: string, Service?: string}[]} [BackupGaps]
- * @property {{Last?: string, Err?: string}} [Verification]
- * @property {{Volumes: string[], Copies?: Copy[]}[]} [VolumeSets]
- */
-
-/** @param {string} [time] */
-const millis = (time) => (time ? Date.parse(time) : 0);
+import { Badge, Card, Empty, Facts } from './basics.js';
 
 /**
- * Describes the volumes whose off-site copy is furthest behind.
- * @param {Stats} stats
+ * The server's safetyRow.
+ * @typedef {object} Row
+ * @property {keyof typeof tones} Verdict
+ * @property {number} Saved
+ * @property {number} Rehearsed
+ * @property {string} [RehearsalError]
+ * @property {{Loss: string, Volumes: string[]}[]} [Losses]
+ * @property {string[]} [Missing]
  */
-function volumeLoss({ VolumeSets = [] }) {
-  const copies = VolumeSets.flatMap(({ Volumes, Copies = [] }) =>
-    Copies.filter((c) => c.Node === 'outside' && c.Taken).map((c) => ({ ...c, Volumes })));
-  const [oldest] = copies
-    .filter((c) => !c.Following)
-    .map((c) => ({ ...c, time: Math.max(millis(c.Taken), millis(c.WAL)) }))
-    .sort((a, b) => a.time - b.time);
-  if (oldest) return t.safety.oldest(oldest.Volumes, ago(oldest.time));
-  return copies.length ? t.safety.current : t.safety.noVolumes;
+
+const tones = {
+  none: 'warn', restored: 'warn', failing: 'bad', rehearsalFailed: 'bad', gaps: 'warn', uploading: 'busy',
+  untried: 'busy', rehearsed: 'good',
+};
+const maxLosses = 6;
+
+/** @param {Row} row */
+function stateBackup({ Verdict, Saved }) {
+  if (Saved) return t.safety.saved(ago(Saved));
+  return Verdict === 'none' ? t.safety.noState : t.safety.notYet;
 }
 
-/** @param {Stats} stats */
-function rehearsal({ Verification: last }) {
-  if (!last?.Last) return t.safety.never;
-  return last.Err ? t.safety.failed(ago(millis(last.Last)), last.Err) : t.safety.passed(ago(millis(last.Last)));
+/** @param {Row} row */
+function losses({ Verdict, Losses = [] }) {
+  if (!Losses.length) return Verdict === 'none' ? t.safety.noVolumes : t.safety.noData;
+
+  const lines = Losses.slice(0, maxLosses).map(({ Loss, Volumes }) => t.safety.loss(Volumes, Loss));
+  return Losses.length > maxLosses ? [...lines, t.safety.others] : lines;
 }
 
-/** @param {Stats} stats */
-function verdict({ Backups, BackupGaps, Verification }) {
-  if (!Backups?.Last) return ['warn', t.safety.verdict.none];
-  if (Backups.Err || Verification?.Err) return ['bad', t.safety.verdict.failing];
-  if (BackupGaps?.length) return ['warn', t.safety.verdict.gaps];
-  return Verification?.Last ? ['good', t.safety.verdict.rehearsed] : ['busy', t.safety.verdict.untried];
+/** @param {Row} row */
+function rehearsal({ Rehearsed, RehearsalError }) {
+  if (!Rehearsed) return t.safety.never;
+  return RehearsalError ? t.safety.failed(ago(Rehearsed), RehearsalError) : t.safety.passed(ago(Rehearsed));
 }
 
 export function Safety() {
-  /** @type {Stats | undefined} */
-  const stats = swarm.statsAnswer().Value;
-  if (!stats || swarm.isDeployer() || !swarm.services().length) return null;
+  if (swarm.isDeployer() || !swarm.services().length) return null;
 
-  const [tone, words] = verdict(stats);
-  const last = millis(stats.Backups?.Last);
-  const gaps = [...new Set(stats.BackupGaps?.map((gap) => gap.Name || gap.Service))];
+  /** @type {Row | undefined} */
+  const row = store.one('safety');
+  if (!row) return html`<${Card} title=${t.safety.title}><${Empty}>${t.table.unknown}<//><//>`;
+
+  const badge = html`<${Badge} tone=${tones[row.Verdict]}>${t.safety.verdict[row.Verdict]}<//>`;
   return html`
-    <${Card} title=${t.safety.title} aside=${html`<${Badge} tone=${tone}>${words}<//>`}>
+    <${Card} title=${t.safety.title} aside=${badge}>
       <${Facts} facts=${[
-        [t.safety.state, last ? t.safety.saved(ago(last)) : t.safety.noState],
-        [t.section.volumes, volumeLoss(stats)],
-        [t.safety.missing, gaps.length && t.safety.names(gaps)],
-        [t.safety.rehearsal, last && rehearsal(stats)],
+        [t.safety.state, stateBackup(row)],
+        [t.section.volumes, losses(row)],
+        [t.safety.missing, row.Missing && t.safety.names(row.Missing)],
+        [t.safety.rehearsal, row.Saved && rehearsal(row)],
       ]} />
     <//>`;
 }
