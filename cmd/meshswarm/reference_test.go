@@ -32,6 +32,33 @@ func TestReference(t *testing.T) {
 	}
 }
 
+// TestReferenceNamesEachOption: the reference describes shared options once, but each command's section still names
+// all its options, or links to the same command under its other name.
+func TestReferenceNamesEachOption(t *testing.T) {
+	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
+	all := manpage.Entries(p.App())
+	page := manpage.Markdown(all)
+	sectionOf := func(name string) string {
+		_, section, _ := strings.Cut(page, "\n## "+name+"\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		return section
+	}
+
+	for _, e := range all {
+		section := sectionOf(e.Name)
+		if rest, isSame := strings.CutPrefix(section, "\nThe same as [`"); isSame {
+			other, _, _ := strings.Cut(rest, "`")
+			section = sectionOf(other)
+		}
+		for _, f := range e.Flags {
+			inTable, inList := "| `"+f.Names, "`"+strings.ReplaceAll(f.Names, ", ", "`/`")+"`"
+			if !strings.Contains(section, inTable) && !strings.Contains(section, inList) {
+				t.Errorf("the section of %s lacks %s", e.Name, f.Names)
+			}
+		}
+	}
+}
+
 // TestEntries: every command and every flag has a description.
 func TestEntries(t *testing.T) {
 	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}

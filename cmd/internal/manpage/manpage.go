@@ -86,45 +86,6 @@ func (e entry) synopsis() string {
 	return strings.TrimSpace(out + " " + e.args)
 }
 
-// Markdown is the reference of all commands, docs/reference/commands.md. TestReference keeps it current.
-func Markdown(all []entry) string {
-	usages := map[string]string{}
-	for _, e := range all {
-		usages[e.Name] = e.Usage
-	}
-	var b strings.Builder
-	b.WriteString("# Commands\n\nGenerated from the binary's help: `meshswarm COMMAND --help` prints the same, " +
-		"`meshswarm man` installs it as manual pages.\n" +
-		"Commands with the same names as Docker's have the same flags, output and exit codes.\n")
-	cell := strings.NewReplacer("|", `\|`, "\n", " ", "<", `\<`,
-		// Defaults that depend on the account are shown as root's.
-		command.DefaultDataDir(), "/var/lib/meshswarm", command.DefaultLabDir(), "~/.local/state/meshswarm/lab",
-		command.DefaultSocket(), "/run/meshswarm/meshswarm.sock", DefaultDir(), "/usr/local/share/man")
-	for _, e := range all {
-		fmt.Fprintf(&b, "\n## %s\n\n%s\n\n```\n%s\n```\n", e.Name, cell.Replace(e.Usage)+".", e.synopsis())
-		if len(e.aliases) > 0 {
-			fmt.Fprintf(&b, "\nAlso: `%s`.\n", strings.Join(e.aliases, "`, `"))
-		}
-		if e.about != "" {
-			fmt.Fprintf(&b, "\n```text\n%s\n```\n", strings.TrimSpace(e.about))
-		}
-		if len(e.below) > 0 {
-			b.WriteString("\n| command | |\n|---|---|\n")
-			for _, name := range e.below {
-				fmt.Fprintf(&b, "| [%s](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"),
-					cell.Replace(usages[name]))
-			}
-		}
-		if len(e.Flags) > 0 {
-			b.WriteString("\n| option | |\n|---|---|\n")
-			for _, f := range e.Flags {
-				fmt.Fprintf(&b, "| `%s` | %s |\n", strings.TrimSpace(f.Names+" "+f.kind), cell.Replace(f.Usage))
-			}
-		}
-	}
-	return b.String()
-}
-
 // manual is a command's manual page, in the format of man(7).
 func manual(e entry, usages map[string]string) string {
 	text := strings.NewReplacer(`\`, `\e`, "-", `\-`)
