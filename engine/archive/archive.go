@@ -113,7 +113,7 @@ func Main() {
 	var r Request
 	err := json.Unmarshal([]byte(os.Args[2]), &r)
 	if err == nil { // each call of the kernel is expensive in gVisor
-		out := bufio.NewWriterSize(os.Stdout, bufferSize)
+		out := buffered(os.Stdout)
 		err = r.run(bufio.NewReaderSize(os.Stdin, bufferSize), out)
 		err = errors.Join(err, out.Flush())
 	}
@@ -130,6 +130,12 @@ func Main() {
 	}
 	_ = json.NewEncoder(os.Stderr).Encode(f)
 	os.Exit(1)
+}
+
+// buffered returns a writer that collects small writes. It hides w's ReadFrom, with which io.Copy would bypass the
+// buffer whenever that is empty.
+func buffered(w io.Writer) *bufio.Writer {
+	return bufio.NewWriterSize(struct{ io.Writer }{w}, bufferSize)
 }
 
 func (r Request) run(in io.Reader, out io.Writer) error {
