@@ -123,7 +123,10 @@ func (o *operation) unpackLoaded(ctx context.Context, l loadedImage, progress Pr
 		return nil, err
 	}
 	stored := func(ocispec.Descriptor) error { return nil } // all blobs of the archive are in the store
-	if err := o.repair(ctx, arrival{manifest: l.manifest, m: m, fetch: stored, progress: progress}); err != nil {
+	// Beside reading the archive, a look at each file costs little.
+	isSuspect := func(e *entry) bool { return o.s.isSuspect(e) || o.s.hasChangedFiles(e) }
+	brought := arrival{manifest: l.manifest, m: m, fetch: stored, progress: progress, isSuspect: isSuspect}
+	if err := o.repair(ctx, brought); err != nil {
 		return nil, err
 	}
 	if e := o.existing(m.Config.Digest); e != nil {
@@ -325,7 +328,10 @@ func (a *archive) resolve(d ocispec.Descriptor, depth int) (manifest digest.Dige
 	if suits(e, nil) != nil {
 		return "", e.Config.OS + "/" + e.Config.Architecture
 	}
-	if _, err := a.s.read(d.Digest); err != nil {
+
+	// With all blobs, it does not matter that the store's own copy cannot be read: the load repairs it.
+	lacksBlob := slices.ContainsFunc(m.Layers, func(l ocispec.Descriptor) bool { return !exists(a.s.blob(l.Digest)) })
+	if _, err := a.s.read(d.Digest); err != nil && lacksBlob {
 		return "", ""
 	}
 	return d.Digest, ""

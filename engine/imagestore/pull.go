@@ -85,7 +85,8 @@ func (s *Store) pullAs(
 	}
 	before, _ := s.Get(ref.String())
 	fetch := func(d ocispec.Descriptor) error { return op.receive(ctx, d, &job{}) }
-	brought := arrival{manifest: manifest, m: m, fetch: fetch, progress: progress, verify: o.Verify}
+	isSuspect := func(e *entry) bool { return o.Verify || s.isSuspect(e) }
+	brought := arrival{manifest: manifest, m: m, fetch: fetch, progress: progress, isSuspect: isSuspect}
 	if err := op.repair(ctx, brought); err != nil {
 		return Image{}, fmt.Errorf("pull %s: %w", reference.FamiliarString(ref), err)
 	}

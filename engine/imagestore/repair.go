@@ -29,14 +29,14 @@ type arrival struct {
 	// fetch puts an intact blob into the store, in place of a damaged one.
 	fetch    func(ocispec.Descriptor) error
 	progress Progress
-	// verify is PullOptions.Verify.
-	verify bool
+	// isSuspect reports whether the store's copy of the image has to be checked.
+	isSuspect func(*entry) bool
 }
 
 // repair checks the store's copy of an image that arrives, if that is suspect, and replaces what is damaged.
 func (o *operation) repair(ctx context.Context, a arrival) error {
 	s, e := o.s, o.listed(a.m.Config.Digest)
-	if e == nil || (!a.verify && !s.isSuspect(e)) {
+	if e == nil || !a.isSuspect(e) {
 		return nil
 	}
 	found := s.check(ctx, e, round{})

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// isSuspect reports whether an image may be damaged, by what can be seen without reading its layers: a check has found
-// damage in it or in an image with the same base, or one of its files is missing or has been written to. The caller
+// isSuspect reports whether an image may be damaged, by what can be seen without looking into its layers: a check has
+// found damage in it or in an image with the same base, or a whole layer is missing or has been written to. The caller
 // holds the files.
 func (s *Store) isSuspect(e *entry) bool {
 	s.mu.Lock()
@@ -27,9 +27,12 @@ func (s *Store) isSuspect(e *entry) bool {
 	if isMarked || s.stamp(e) != intact {
 		return true
 	}
-	if _, err := s.read(e.Manifest); err != nil {
-		return true
-	}
+	_, err := s.read(e.Manifest)
+	return err != nil
+}
+
+// hasChangedFiles looks at each file of an image's unpacked layers, without reading it.
+func (s *Store) hasChangedFiles(e *entry) bool {
 	return s.isUnpacked(e) && slices.ContainsFunc(e.stems, func(stem string) bool { return hasChanged(s.own(stem)) })
 }
 

@@ -47,20 +47,29 @@ func TestArrivalChecksSuspects(t *testing.T) {
 	for _, c := range []struct {
 		name                        string
 		shared, verify, wantsRepair bool
-		damage                      func(*Store, *entry) error
+		// isInLayer is set for damage that only a look at each file shows, which a pull does not take.
+		isInLayer bool
+		damage    func(*Store, *entry) error
 	}{
 		{name: "file with its size and time", shared: true, damage: rotFile},
 		{name: "root with its size and time", damage: rotRoot},
 		{name: "verified file", shared: true, verify: true, wantsRepair: true, damage: rotFile},
 		{name: "verified root", verify: true, wantsRepair: true, damage: rotRoot},
-		{name: "overwritten file", shared: true, wantsRepair: true,
+		{name: "overwritten file", shared: true, wantsRepair: true, isInLayer: true,
 			damage: func(s *Store, e *entry) error { return overwrite(lowestFile(s, e), "") }},
-		{name: "short file", shared: true, wantsRepair: true, damage: func(s *Store, e *entry) error {
+		{name: "short file", shared: true, wantsRepair: true, isInLayer: true, damage: func(s *Store, e *entry) error {
 			path := lowestFile(s, e)
 			return errors.Join(os.Truncate(path, 1), os.Chtimes(path, time.Time{}, time.Unix(1, 0)))
 		}},
-		{name: "missing file", shared: true, wantsRepair: true,
+		{name: "missing file", shared: true, wantsRepair: true, isInLayer: true,
 			damage: func(s *Store, e *entry) error { return os.Remove(lowestFile(s, e)) }},
+		{name: "missing file that a check has found", shared: true, wantsRepair: true,
+			damage: func(s *Store, e *entry) error {
+				defer s.checkByID(t.Context(), e.ID, round{})
+				return os.Remove(lowestFile(s, e))
+			}},
+		{name: "missing layer", shared: true, wantsRepair: true,
+			damage: func(s *Store, e *entry) error { return userns.RemoveAll(s.own(e.stems[0])) }},
 		{name: "overwritten root", wantsRepair: true,
 			damage: func(_ *Store, e *entry) error { return overwrite(e.root, intactText) }},
 		{name: "overwritten blob", wantsRepair: true,
@@ -88,8 +97,9 @@ func TestArrivalChecksSuspects(t *testing.T) {
 				}
 
 				s.checkByID(t.Context(), image.id(), round{})
-				if isRepaired := len(Damaged(s)) == 0; isRepaired != c.wantsRepair {
-					t.Errorf("after the %s, the image is repaired: %v, want %v", how, isRepaired, c.wantsRepair)
+				want := c.wantsRepair && (how == "load" || !c.isInLayer)
+				if isRepaired := len(Damaged(s)) == 0; isRepaired != want {
+					t.Errorf("after the %s, the image is repaired: %v, want %v", how, isRepaired, want)
 				}
 			})
 		}
