@@ -21,6 +21,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
+	"github.com/meshswarm/meshswarm/internal/inittask"
 )
 
 const (
@@ -132,6 +133,8 @@ type load struct {
 
 // readFiles finds and parses the files, and determines the stack's name.
 func readFiles(from Source) (*load, error) {
+	inittask.Resume() // for the library that checks the schema
+
 	l := &load{Source: from}
 	if err := l.findFiles(); err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/doctor"
 	"github.com/meshswarm/meshswarm/cmd/internal/lab"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
+	"github.com/meshswarm/meshswarm/internal/inittask"
 
 	// They run the processes beside and in containers before the other packages are initialized: the shims of the
 	// built-in engine, gVisor's, those that copy files, and the command "sandbox". The node's parent is one, too.
@@ -40,7 +41,24 @@ func localCommands(p *command.Program, runs nodeFunc) func(name string) *cli.Com
 		local.BootCommand(p), local.UninstallCommand(p), lab.Command(p), doctor.Command(p),
 		doctor.SupportBundleCommand(p), local.EnrollCommand(p),
 	}
+	resumeBefore(all)
+
 	return func(name string) *cli.Command {
 		return all[slices.IndexFunc(all, func(c *cli.Command) bool { return c.Name == name })]
+	}
+}
+
+// resumeBefore makes commands and their subcommands initialize the packages that cmd/meshswarm/early/slim has
+// postponed.
+func resumeBefore(commands []*cli.Command) {
+	for _, c := range commands {
+		resumeBefore(c.Subcommands)
+
+		if action := c.Action; action != nil {
+			c.Action = func(cc *cli.Context) error {
+				inittask.Resume()
+				return action(cc)
+			}
+		}
 	}
 }

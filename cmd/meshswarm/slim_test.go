@@ -1,4 +1,4 @@
-//go:build linux && !laptop && !go1.27
+//go:build linux && !laptop && !go1.28
 
 package main
 
@@ -31,6 +31,32 @@ func TestHelpersSkipPackages(t *testing.T) {
 		}
 		if !strings.Contains(out, c.says) {
 			t.Errorf("%q does not say %q:\n%s", c.args, c.says, out[max(0, len(out)-500):])
+		}
+	}
+}
+
+// The runtime traces only the packages that it initializes itself. The scripts show that those which a command needs
+// later work.
+func TestCommandsPostponePackages(t *testing.T) {
+	const kernel = "init gvisor.dev/gvisor/pkg/sentry/syscalls/linux "
+	const schemas = "init github.com/santhosh-tekuri/jsonschema/v6 "
+	for _, c := range []struct {
+		args      []string
+		postpones bool
+	}{
+		{[]string{"meshswarm", "--version"}, true},
+		{[]string{"/somewhere/runsc", "--version"}, false},
+	} {
+		cmd := &exec.Cmd{Path: "/proc/self/exe", Args: c.args, Env: []string{"GODEBUG=inittrace=1"}}
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%q: %v\n%s", c.args, err, out[max(0, len(out)-500):])
+		}
+
+		for _, line := range []string{kernel, schemas} {
+			if postponed := !strings.Contains(string(out), line); postponed != c.postpones {
+				t.Errorf("%q has postponed %q: %v, want %v", c.args, line, postponed, c.postpones)
+			}
 		}
 	}
 }

@@ -63,7 +63,7 @@ func TestSmallFilesNeedFewThreadSwitches(t *testing.T) {
 		switches := cmd.ProcessState.SysUsage().(*syscall.Rusage).Nvcsw
 		t.Log(r.Do, switches, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())
 		if switches > 2*fileCount {
-			t.Errorf("%s of %d files has switched threads %d times, want at most %d", r.Do, fileCount, switches, 2*fileCount)
+			t.Errorf("%s of %d files has switched threads %d times, want at most twice each", r.Do, fileCount, switches)
 		}
 		_, archive, _ = bytes.Cut(out.Bytes(), []byte("\n"))
 	}

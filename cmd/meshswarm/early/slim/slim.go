@@ -1,11 +1,14 @@
-// Package slim keeps the processes beside and in containers small and quick to start: they skip the initialization of
-// the packages that only the node and the commands use. It imports next to nothing, not even strings, so it comes
-// before nearly all of those. The main package imports it only for its effect.
+// Package slim keeps this program's processes small and quick to start. Those beside and in containers skip the
+// initialization of the packages that only the node and the commands use. The commands postpone the most expensive
+// ones (commands.go). It imports next to nothing, not even strings, so it comes before nearly all of those. The main
+// package imports it only for its effect.
 package slim
 
 import (
 	"os"
 	"slices"
+
+	"github.com/meshswarm/meshswarm/internal/inittask"
 )
 
 const module = "github.com/meshswarm/meshswarm/"
@@ -42,7 +45,9 @@ var needs = []string{
 
 func init() {
 	if last := runner(os.Args); last != "" {
-		skipUntil(module+last, isNeeded)
+		inittask.SkipUntil(module+last, isNeeded)
+	} else if !isGVisor(os.Args) {
+		inittask.Postpone(isPostponed)
 	}
 }
 
@@ -64,3 +69,13 @@ func runner(args []string) string {
 }
 
 func isNeeded(path string) bool { return isStandard(path) || slices.Contains(needs, path) }
+
+// isStandard reports whether a package belongs to the standard library.
+func isStandard(importPath string) bool {
+	for _, c := range importPath {
+		if c == '.' || c == '/' {
+			return c == '/'
+		}
+	}
+	return true
+}
