@@ -135,8 +135,10 @@ func (s *Stack) Service(key string) *Service {
 // scope returns the name in the swarm for a key of the stack.
 func (s *Stack) scope(key string) string { return s.Name + "_" + key }
 
-// serviceName returns the name in the swarm for the key of a service, which remains a name in its networks.
-func (s *Stack) serviceName(key string) string { return strings.ReplaceAll(s.scope(key), ".", "-") }
+// ServiceName returns the name in the swarm for the key of a stack's service. The key remains a name in its networks.
+func ServiceName(stack, key string) string { return strings.ReplaceAll(stack+"_"+key, ".", "-") }
+
+func (s *Stack) serviceName(key string) string { return ServiceName(s.Name, key) }
 
 // labels adds the stack's label to a copy of an object's own labels.
 func (s *Stack) labels(own map[string]string) map[string]string {

@@ -56,7 +56,7 @@ func servicesMeant(ctx context.Context, node *client.Client, name string) (names
 		case of == "":
 		case of == name:
 			members = append(members, s.Spec.Name)
-		case s.Spec.Name == of+"_"+name:
+		case s.Spec.Name == compose.ServiceName(of, name):
 			names = append(names, s.Spec.Name)
 		}
 	}

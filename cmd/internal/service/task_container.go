@@ -65,15 +65,18 @@ func findTasks(
 		return tasks, typed, err
 	}
 
-	service, _, _ := strings.Cut(typed, ".")
-	meant := takeService(ctx, p, node, service)
-	if meant == "" {
-		return nil, typed, err
+	// A dot begins the slot, or belongs to the name, as in laravel.test.
+	for end, c := range typed + "." {
+		if c != '.' {
+			continue
+		}
+		if meant := takeService(ctx, p, node, typed[:end]); meant != "" {
+			name = meant + typed[end:]
+			tasks, err = runningTasks(ctx, node, name)
+			return tasks, name, err
+		}
 	}
-
-	name = meant + strings.TrimPrefix(typed, service)
-	tasks, err = runningTasks(ctx, node, name)
-	return tasks, name, err
+	return nil, typed, err
 }
 
 // runningTasks finds the running tasks of a name, sorted by slot: all tasks of a service ("web"), one of them ("web.2",

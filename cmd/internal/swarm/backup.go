@@ -50,7 +50,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 			flags.String(&offSite, "outside", "Keep backups in the directory or bucket that this file describes"),
 			flags.String(&from, "passphrase-file", PassphraseUsage),
 			flags.Bool(&stop, "stop", "Stop making off-site backups"),
-			flags.Bool(&volumes, "volumes", "Include the volumes of stacks in off-site backups, as new setups do; "+
+			flags.Bool(&volumes, "volumes", "Include the volumes in off-site backups, as new setups do; "+
 				"=false leaves them out"),
 			flags.Bool(&images, "images", "Include built and loaded images and large project paths in off-site "+
 				"backups, as new setups do; =false leaves them out"),

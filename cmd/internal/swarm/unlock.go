@@ -17,7 +17,7 @@ func unlockKeyCommand(p *command.Program) *cli.Command {
 	var rotate, quiet bool
 	return &cli.Command{
 		Name: "unlock-key", Usage: "Print or replace the key that unlocks managers",
-		Flags: []cli.Flag{flags.Bool(&quiet, "quiet,q", "Print only the token"),
+		Flags: []cli.Flag{flags.Bool(&quiet, "quiet,q", "Print only the key"),
 			flags.Bool(&rotate, "rotate", "Replace the key")},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			if rotate {
