@@ -60,6 +60,8 @@ type follower struct {
 	*stackPlan
 	// told counts the messages that have been printed.
 	told int
+	// notes has the notes and warnings among them.
+	notes []string
 	// silenceNoted is set when the user knows that the node does not answer.
 	silenceNoted bool
 	// display has a line for each service. It is nil until the deploy waits for them all.
@@ -191,7 +193,9 @@ func (f *follower) print(messages []state.DeployMessage) {
 	for _, m := range messages {
 		switch {
 		case f.isHidden(m):
+		case m.Note && slices.Contains(f.notes, m.Text): // each service may cause the same one
 		case m.Note:
+			f.notes = append(f.notes, m.Text)
 			fmt.Fprintln(f.p.Err, m.Text)
 		case !m.Progress || !f.o.Quiet:
 			fmt.Fprintln(f.p.Out, m.Text)
