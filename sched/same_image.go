@@ -1,17 +1,18 @@
 package sched
 
 import (
-	"regexp"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // labelImage is Docker's label for a service's image as its Compose file names it.
 const labelImage = "com.docker.stack.image"
 
 // buildSuffix matches the beginning of an image's ID, which a deploy adds to the tag of each image that it builds.
-var buildSuffix = regexp.MustCompile(`-[0-9a-f]{12}$`)
+var buildSuffix = lazyregexp.New(`-[0-9a-f]{12}$`)
 
 // haveSameImage reports whether two services run the same image, under whichever names.
 func haveSameImage(a, b *swarm.ServiceSpec) bool { return imageIdentity(a) == imageIdentity(b) }

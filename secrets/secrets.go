@@ -5,9 +5,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Role is what a certificate allows its holder to do: its organizational unit.
@@ -100,7 +101,7 @@ func ServerOf(cs tls.ConnectionState) (Peer, error) {
 }
 
 // validID matches node and swarm IDs (state.NewID returns 25 characters of base36).
-var validID = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,63}$`)
+var validID = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,63}$`)
 
 // peerFrom returns the peer that a verified certificate describes; issuer is the CA that signed it, or nil.
 func peerFrom(cert, issuer *x509.Certificate) (Peer, error) {

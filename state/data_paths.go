@@ -2,7 +2,6 @@ package state
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +9,8 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Labels of services about data that is not in named volumes.
@@ -112,7 +113,7 @@ func (p DataPath) KeptRemedy() string {
 	return "to go on with them, mount a volume there that has `name: " + p.Volume + "` in the top-level volumes"
 }
 
-var keptName = regexp.MustCompile(`\.[0-9]+\.unnamed-[0-9a-z]{8}$`)
+var keptName = lazyregexp.New(`\.[0-9]+\.unnamed-[0-9a-z]{8}$`)
 
 // IsKept reports whether a volume is named like a PathKept: SERVICE.SLOT.unnamed-RANDOM.
 func IsKept(volume string) bool { return keptName.MatchString(volume) }

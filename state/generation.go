@@ -2,9 +2,10 @@ package state
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // LabelGeneration is a label of a swarm that was recovered. A recovered swarm has the ID of its predecessor, which may
@@ -14,7 +15,7 @@ const LabelGeneration = "meshswarm.generation"
 
 // A generation is a rank of 15 digits and a random text, so generations are ordered like their texts. The rank is about
 // the time of the recovery, in milliseconds. A swarm that was never recovered has the generation "".
-var generationForm = regexp.MustCompile(`^([0-9]{15})-[0-9a-z]+$`)
+var generationForm = lazyregexp.New(`^([0-9]{15})-[0-9a-z]+$`)
 
 // rankStep is the least distance from a generation to one that replaces it. It leaves room for forced new clusters.
 const rankStep = 1000

@@ -6,12 +6,13 @@ import (
 	"encoding/hex"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
-var notInVolumeName = regexp.MustCompile(`[^a-zA-Z0-9_.-]+`)
+var notInVolumeName = lazyregexp.New(`[^a-zA-Z0-9_.-]+`)
 
 // PathVolume returns the name under which a path of a machine is among the Volumes of a set, and in its snapshots. It
 // is a valid name of a volume, and the same on all nodes: path-data-1f3a5c7e9b.

@@ -3,11 +3,12 @@ package state
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/versions"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Level is the newest level that this program supports. Levels number the changes to stored data, and to messages for
@@ -29,7 +30,7 @@ const (
 )
 
 // releaseOf matches a numbered version. Group 1 is its release: 0.6 for both 0.6.1 and 0.6.0-dev.
-var releaseOf = regexp.MustCompile(`^v?([0-9]{1,4}\.[0-9]{1,4})(?:[-+. ]|$)`)
+var releaseOf = lazyregexp.New(`^v?([0-9]{1,4}\.[0-9]{1,4})(?:[-+. ]|$)`)
 
 // OldRelease returns the release of a version, such as "0.5", if that is older than OldestRelease. It returns "" for
 // all other versions, including those without a number.

@@ -3,18 +3,19 @@ package state
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // LabelSecretEnv gives tasks secrets as variables, too: VARIABLE=SECRET, or several with commas. SECRET is the target
 // or the name of one of the service's secrets. It is passed to the containers.
 const LabelSecretEnv = "meshswarm.secrets.env"
 
-var variableName = regexp.MustCompile(`^[[:alpha:]_][[:alnum:]_.]*$`)
+var variableName = lazyregexp.New(`^[[:alpha:]_][[:alnum:]_.]*$`)
 
 // ParseSecretEnv returns the secrets in a value of LabelSecretEnv, by variable. An error does not repeat what follows a
 // name: a user may have written the secret's content there.

@@ -3,13 +3,13 @@ package state
 import (
 	"encoding/json"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
@@ -109,7 +109,7 @@ func volumeKind(m mount.Mount) DataKind {
 }
 
 // systemPath matches the sources of bind mounts that belong to the machine, and hold no data of a service.
-var systemPath = regexp.MustCompile(`^/((dev|proc|sys|run|var/run|tmp/\.X11-unix)(/.*)?|etc/(localtime|timezone))?$`)
+var systemPath = lazyregexp.New(`^/((dev|proc|sys|run|var/run|tmp/\.X11-unix)(/.*)?|etc/(localtime|timezone))?$`)
 
 func bindKind(spec *swarm.ServiceSpec, d Data, paths []DataPath) DataKind {
 	if systemPath.MatchString(d.Path) || socketPath.MatchString(d.Path) {

@@ -1,10 +1,11 @@
 package state
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // VolumeNeed says that the swarm needs a volume of a node, so that no prune may remove it.
@@ -145,7 +146,7 @@ func (u VolumeUsers) dataIn(name string) []serviceData {
 	return all
 }
 
-var digits = regexp.MustCompile(`[0-9]+`)
+var digits = lazyregexp.New(`[0-9]+`)
 
 // expandsTo reports whether a template gives a name on this node, in any slot.
 func (u VolumeUsers) expandsTo(d serviceData, name string) bool {

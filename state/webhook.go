@@ -4,12 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // The types of webhooks: the body that they get.
@@ -63,7 +64,7 @@ func (v View) Webhooks() []Webhook {
 	return nil
 }
 
-var webhookName = regexp.MustCompile(`^[[:alnum:]][[:alnum:]_.-]*$`)
+var webhookName = lazyregexp.New(`^[[:alnum:]][[:alnum:]_.-]*$`)
 
 // CheckWebhookName returns an error for a wrong name, without repeating it: it may be an address in the wrong place.
 func CheckWebhookName(name string) error {

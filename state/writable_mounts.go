@@ -1,14 +1,14 @@
 package state
 
 import (
-	"regexp"
-
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // socketPath matches sockets, and the default directories of nodes' sockets, which have no data.
-var socketPath = regexp.MustCompile(`\.sock$|^(/var)?/run(/user/\d+)?/meshswarm/?$`)
+var socketPath = lazyregexp.New(`\.sock$|^(/var)?/run(/user/\d+)?/meshswarm/?$`)
 
 // WritableMounts returns the volumes and bind mounts through which tasks can write files that other tasks may see.
 func WritableMounts(spec *swarm.TaskSpec) (out []mount.Mount) {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -84,8 +84,8 @@ type AccessManager struct {
 }
 
 var (
-	userName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.@+-]*$`)
-	hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_-]*(\.[a-zA-Z0-9_-]+)*$`)
+	userName = lazyregexp.New(`^[a-zA-Z0-9][a-zA-Z0-9_.@+-]*$`)
+	hostName = lazyregexp.New(`^[a-zA-Z0-9][a-zA-Z0-9_-]*(\.[a-zA-Z0-9_-]+)*$`)
 )
 
 const maxName, maxHost = 64, 253

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Request) error {
@@ -106,7 +106,7 @@ var changesNothing = []string{
 var verbs = map[string]string{"GET task archive": "copy from", "PUT task archive": "copy to"}
 
 // createdObject matches the ID or name in the answer to a request that creates something.
-var createdObject = regexp.MustCompile(`"(?:ID|Id|Name)":"([^"]+)"`)
+var createdObject = lazyregexp.New(`"(?:ID|Id|Name)":"([^"]+)"`)
 
 // describeChange returns what a request does, by its method and its path without the version.
 func describeChange(r *http.Request, path string, how api.Audit) (kind, verb, object string) {

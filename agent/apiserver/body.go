@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"regexp"
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
@@ -12,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // The body of each request is read and checked here before its handler runs, unless it is listed as a stream. That
@@ -29,7 +29,7 @@ const (
 )
 
 // engineStreams matches the engine's routes whose body is an archive or a connection. Podman has more below /libpod.
-var engineStreams = regexp.MustCompile(`^(PUT /containers/.+/archive|POST /containers/.+/attach|` +
+var engineStreams = lazyregexp.New(`^(PUT /containers/.+/archive|POST /containers/.+/attach|` +
 	`POST /(build|session|grpc|images/(load|create)|plugins/create)|(POST|PUT) /libpod/.+)$`)
 
 // isStream reports whether the body of a request is passed on as it arrives.

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -21,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -230,7 +230,7 @@ func (s *containerServer) bindings(ctx context.Context, r *containerRequest) nat
 const optionInterface = "com.docker.network.endpoint.ifname"
 
 // interfaceName matches the names that a sandbox accepts.
-var interfaceName = regexp.MustCompile(`^[a-z][a-z0-9]{0,14}$`)
+var interfaceName = lazyregexp.New(`^[a-z][a-z0-9]{0,14}$`)
 
 // addNetwork adds a network of the swarm or of the engine to a container, with the settings of e, which may be nil. It
 // copies a's slices and maps before changing them, because they may be shared.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"regexp"
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/container"
@@ -14,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/access/scope"
 	"github.com/meshswarm/meshswarm/agent/node/listen"
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -22,7 +22,7 @@ import (
 // ownTaskRequest matches the requests that a deployer may make to a task. It excludes archives (docker cp), because the
 // engine reads and writes them with its own rights in a file system that the task controls. It also excludes inspecting
 // the container, which reveals paths on the node.
-var ownTaskRequest = regexp.MustCompile(`^(port/[0-9]+|engine/(v[0-9]+\.[0-9]+/)?` +
+var ownTaskRequest = lazyregexp.New(`^(port/[0-9]+|engine/(v[0-9]+\.[0-9]+/)?` +
 	`(_ping|containers/task/(top|stats|attach|resize|(?P<exec>exec))|exec/[0-9a-zA-Z]+/(start|resize|json)))$`)
 
 func (s *Server) proxyOwnTask(

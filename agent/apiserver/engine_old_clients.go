@@ -8,13 +8,14 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"regexp"
 	"strconv"
 
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/versions"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Docker 29 refuses API versions that the socket serves: those below 1.44, or in later releases below 1.40. Such a
@@ -79,7 +80,7 @@ func (v raised) request(r *http.Request, path string) error {
 }
 
 // imagePaths are the paths whose responses describe images.
-var imagePaths = regexp.MustCompile(`^/images/(.+/)?json$|^/system/df$`)
+var imagePaths = lazyregexp.New(`^/images/(.+/)?json$|^/system/df$`)
 
 // response gives a response the form that its client expects.
 func (v raised) response(resp *http.Response, path string) error {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -131,7 +131,7 @@ func (r *route) matches(method, path string, vars map[string]string) bool {
 }
 
 // versionPrefix is Docker's own pattern.
-var versionPrefix = regexp.MustCompile(`^/v([0-9.]+)(/.*)$`)
+var versionPrefix = lazyregexp.New(`^/v([0-9.]+)(/.*)$`)
 
 func splitVersion(path string) (version, rest string) {
 	if m := versionPrefix.FindStringSubmatch(path); m != nil {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"regexp"
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/container"
@@ -16,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/manager/control"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -139,7 +139,7 @@ func pruneFilters(r *http.Request, version string) (_ filters.Args, all bool, _ 
 const pruneAnonymousVersion = "1.42"
 
 // anonymousVolume matches the names that engines give to anonymous volumes.
-var anonymousVolume = regexp.MustCompile(`^[0-9a-f]{64}$`)
+var anonymousVolume = lazyregexp.New(`^[0-9a-f]{64}$`)
 
 // pruneVolumes emulates pruning only anonymous volumes on an engine that is older than pruneAnonymousVersion. Passed on
 // unchanged, a harmless prune would remove the data of every service that is not running at the moment.

@@ -1,13 +1,13 @@
 package deploy
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
@@ -94,7 +94,7 @@ func (p *planner) supports(s *listed, migrating []*listed) bool {
 }
 
 // hostName matches what could be the name of a service.
-var hostName = regexp.MustCompile(`[\w.-]+`)
+var hostName = lazyregexp.New(`[\w.-]+`)
 
 // mentions reports whether the variables or hooks of a service contain a name of another service, as in PGHOST=db.
 func mentions(s, other *swarm.ServiceSpec, stack string) bool {

@@ -2,9 +2,10 @@ package deploy
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 const (
@@ -18,9 +19,9 @@ const (
 
 var (
 	// stackFrame matches a frame of a trace that begins with its cause, as in JavaScript, Java, .NET, Ruby and PHP.
-	stackFrame = regexp.MustCompile(`^\s+(at|from) \S|^#\d+ \S`)
+	stackFrame = lazyregexp.New(`^\s+(at|from) \S|^#\d+ \S`)
 	// headline matches the line of a trace that names the cause.
-	headline = regexp.MustCompile(`^([\w.$]*(Error|Exception)( \[\w+\])?|panic|fatal error): `)
+	headline = lazyregexp.New(`^([\w.$]*(Error|Exception)( \[\w+\])?|panic|fatal error): `)
 )
 
 // LastLines returns the few lines at the end of a log that best explain why its task has failed. A stack trace must

@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // The lengths at which the texts of a Request are cut, in bytes before escaping.
@@ -113,7 +114,7 @@ func ParseRequest(line []byte) (r Request, err error) {
 	return r, nil
 }
 
-var statusPattern = regexp.MustCompile(`^[1-9](xx|[0-9]x|[0-9][0-9])$`)
+var statusPattern = lazyregexp.New(`^[1-9](xx|[0-9]x|[0-9][0-9])$`)
 
 // CheckStatus checks a value of Query.Status.
 func CheckStatus(pattern string) error {

@@ -3,13 +3,13 @@ package migrate
 import (
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
@@ -126,7 +126,7 @@ func (p project) sources(spec *swarm.ServiceSpec) (sources []string) {
 }
 
 // machineDirs matches the paths at which a project is unlikely: the system's directories, and other disks.
-var machineDirs = regexp.MustCompile(
+var machineDirs = lazyregexp.New(
 	`^/((bin|boot|dev|etc|lib[^/]*|media|mnt|proc|run|sbin|sys|tmp|usr|var/(cache|lib/docker|log|run|tmp))(/.*)?)?$`)
 
 // owns reports whether a bind mount's source is a path of the project. Without a record of the directory, a path that

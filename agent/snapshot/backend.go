@@ -8,12 +8,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -170,7 +170,7 @@ func (d directory) get(ctx context.Context, name string, offset, length int64) (
 }
 
 // temporary matches the files that put leaves in a crash. A user's directory may have other hidden files.
-var temporary = regexp.MustCompile(`^\.([0-9a-f]{12}(-[0-9]+-[0-9]+)?|[0-9a-f]{32})\.[0-9]+$`)
+var temporary = lazyregexp.New(`^\.([0-9a-f]{12}(-[0-9]+-[0-9]+)?|[0-9a-f]{32})\.[0-9]+$`)
 
 func (d directory) list(ctx context.Context, prefix string) (map[string]int64, error) {
 	sizes := map[string]int64{}

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/textfile"
 )
 
@@ -22,11 +22,11 @@ var ErrKey = errors.New("key must be 32 bytes in base64, which is 44 characters:
 	"because existing backups open only with the key that they were made with")
 
 var (
-	exported = regexp.MustCompile(`^export\s+`)
-	quoted   = regexp.MustCompile(`^(?:"([^"]*)"|'([^']*)')\s*(?:#.*)?$`)
-	comment  = regexp.MustCompile(`\s+#.*`)
+	exported = lazyregexp.New(`^export\s+`)
+	quoted   = lazyregexp.New(`^(?:"([^"]*)"|'([^']*)')\s*(?:#.*)?$`)
+	comment  = lazyregexp.New(`\s+#.*`)
 	// Paths and passwords may contain " #2", so their comments need a space after the sign, too.
-	spacedComment = regexp.MustCompile(`\s+#(\s.*|$)`)
+	spacedComment = lazyregexp.New(`\s+#(\s.*|$)`)
 )
 
 // parseSettings reads a store's file like an env file. It expands neither variables nor escapes, because credentials

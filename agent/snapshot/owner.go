@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -36,7 +36,7 @@ const (
 )
 
 // generationForm matches all generations but the first, which is "". They are ordered like their texts.
-var generationForm = regexp.MustCompile(`^[0-9]{15}-[0-9a-z]+$`)
+var generationForm = lazyregexp.New(`^[0-9]{15}-[0-9a-z]+$`)
 
 // owner is a generation of a swarm.
 type owner struct {

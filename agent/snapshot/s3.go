@@ -18,7 +18,6 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,6 +28,7 @@ import (
 	signer "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // bucket is the backend for S3. It uses five kinds of request.
@@ -59,7 +59,7 @@ const maxRetryDelay = 15 * time.Second
 // maxS3Answer limits what is read of one response. Any pack fits.
 const maxS3Answer = 2 * packSize
 
-var plainPath = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
+var plainPath = lazyregexp.New(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
 
 func newBucket(set map[string]string) (*bucket, error) {
 	for _, name := range []string{"endpoint", "bucket", "access-key-id", "secret-access-key"} {

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/template"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 const (
@@ -139,7 +140,7 @@ func ended(rest string) bool {
 }
 
 // variableName matches what docker compose accepts as a name.
-var variableName = regexp.MustCompile(`^[\pL\pN_.\-\[\]]+$`)
+var variableName = lazyregexp.New(`^[\pL\pN_.\-\[\]]+$`)
 
 // add parses one statement: NAME=value, NAME: value, or only NAME.
 func (f *envFile) add(line int, text string) error {
@@ -228,8 +229,8 @@ func (f *envFile) find(name string) (string, bool) {
 // meaningful matches a "$" that compose-go interprets, with the variable's name and whether nothing else is in the
 // braces.
 var (
-	meaningful = regexp.MustCompile(`^\$(?:\$|([A-Za-z_][A-Za-z0-9_]*)|\{([A-Za-z_][A-Za-z0-9_]*)(\}?))`)
-	anyDollar  = regexp.MustCompile(`^\$`)
+	meaningful = lazyregexp.New(`^\$(?:\$|([A-Za-z_][A-Za-z0-9_]*)|\{([A-Za-z_][A-Za-z0-9_]*)(\}?))`)
+	anyDollar  = lazyregexp.New(`^\$`)
 )
 
 // escape doubles the "$" of variables that are not set, so that it is kept. It also returns how long the value can
@@ -254,7 +255,7 @@ func (f *envFile) escape(line int, name, text string) (escaped string, grown int
 
 // replaceDollars replaces what begins with a "$" and matches. In double quotes, a "$" after a backslash is already
 // text.
-func replaceDollars(text string, match *regexp.Regexp, by func([]string) string) string {
+func replaceDollars(text string, match *lazyregexp.Regexp, by func([]string) string) string {
 	var out strings.Builder
 	for i := 0; i < len(text); {
 		if text[0] == '"' && text[i] == '\\' && i+1 < len(text) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/fvbommel/sortorder"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // errorf returns an error with the file and line.
@@ -51,7 +52,7 @@ func yamlError(f *sourceFile, text string, err error) error {
 // noBreak are spaces that YAML treats as letters. They come from web pages and word processors.
 const noBreak = "\u00a0\u2007\u202f\ufeff\u200b"
 
-var tabIndent = regexp.MustCompile(`(?m)^ *\t`)
+var tabIndent = lazyregexp.New(`(?m)^ *\t`)
 
 func yamlHint(near string, structure bool) string {
 	switch {
@@ -188,9 +189,9 @@ func (l *load) missingExtends() (wrong []error) {
 	return wrong
 }
 
-var modelPath = regexp.MustCompile(`\b(?:services|networks|volumes|secrets|configs)(?:\.[\w-]+|\[[\w.-]+\])+`)
+var modelPath = lazyregexp.New(`\b(?:services|networks|volumes|secrets|configs)(?:\.[\w-]+|\[[\w.-]+\])+`)
 
-var mapPath = regexp.MustCompile(`'(?:services|networks|volumes|secrets|configs)\[[^']*'`)
+var mapPath = lazyregexp.New(`'(?:services|networks|volumes|secrets|configs)\[[^']*'`)
 
 // withPlace adds file and line to compose-go's error, if its text names a place in the model. Only the wording of the
 // result depends on that text.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
 )
@@ -126,7 +126,7 @@ func (f *gapFinder) pairs(path ...string) map[string]written {
 }
 
 // keptVariable matches a variable that an env file has kept as text, because it is not set.
-var keptVariable = regexp.MustCompile(`\$\{([A-Za-z_]\w*)\}`)
+var keptVariable = lazyregexp.New(`\$\{([A-Za-z_]\w*)\}`)
 
 func (f *gapFinder) inEnvironment() {
 	own := f.pairs("environment")
@@ -222,7 +222,7 @@ func (f *gapFinder) inWholeValues() {
 }
 
 // mountTarget matches the target and the options in the short form of a mount.
-var mountTarget = regexp.MustCompile(`:(/[^:]*)(:[\w,]+)?$`)
+var mountTarget = lazyregexp.New(`:(/[^:]*)(:[\w,]+)?$`)
 
 // inMounts finds sources such as ${DATA}/db, which would become another directory of the node.
 func (f *gapFinder) inMounts() {

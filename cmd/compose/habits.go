@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -100,7 +100,7 @@ func (l *load) aliases(name string, s *types.ServiceConfig) []string {
 }
 
 // action matches the beginning of a template's action, up to the name of a placeholder of the swarm if it has one.
-var action = regexp.MustCompile(`\{\{([^{}]*?\.(Service|Node|Task)\b)?`)
+var action = lazyregexp.New(`\{\{([^{}]*?\.(Service|Node|Task)\b)?`)
 
 // literalBraces escapes {{ in variables whose values are no templates of the swarm, except before its placeholders.
 func literalBraces(env []string) []string {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/internal/inittask"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 const (
@@ -150,7 +150,7 @@ func readFiles(from Source) (*load, error) {
 }
 
 // cgroupns matches a key that only `docker stack deploy` accepts, and ignores.
-var cgroupns = regexp.MustCompile(`(?m)^([ \t]+)cgroupns_mode([ \t]*:)`)
+var cgroupns = lazyregexp.New(`(?m)^([ \t]+)cgroupns_mode([ \t]*:)`)
 
 func (l *load) readFile(name string) error {
 	path := name

@@ -2,12 +2,12 @@ package compose
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
@@ -22,7 +22,7 @@ type extension struct {
 	// advice says where it belongs.
 	advice string
 	// near matches misspellings besides those within a few letters. It may be nil.
-	near *regexp.Regexp
+	near *lazyregexp.Regexp
 	// typos is how many letters a misspelling may differ in.
 	typos int
 	// isOurs reports whether a key that other tools use too is meant for us. If it is nil, the key is always ours.
@@ -38,15 +38,15 @@ const (
 var extensions = []extension{
 	{
 		name: webKey, places: []string{inService, inJob}, advice: likeImage,
-		near: regexp.MustCompile(`^x-(web.?|we|wb|wbe|ewb|(web.?)?sites?)$`),
+		near: lazyregexp.New(`^x-(web.?|we|wb|wbe|ewb|(web.?)?sites?)$`),
 	},
 	{
 		name: copiesKey, places: []string{inService, inJob}, advice: likeImage, typos: 1,
-		near: regexp.MustCompile(`^x-(copys?|copeis|cpoies|coipes)$`),
+		near: lazyregexp.New(`^x-(copys?|copeis|cpoies|coipes)$`),
 	},
 	{
 		name: egressKey, places: []string{inService, inJob}, advice: likeImage, typos: 1,
-		near: regexp.MustCompile(`^x-(e+n?g+r*e*s+(es)?|ergess|egerss|egrses)$`),
+		near: lazyregexp.New(`^x-(e+n?g+r*e*s+(es)?|ergess|egerss|egrses)$`),
 	},
 	{
 		name: backupKey, places: []string{inService, inJob, inService + ".volumes", inJob + ".volumes"}, typos: 2,
@@ -62,7 +62,7 @@ var extensions = []extension{
 	},
 	{
 		name: secretEnvKey, places: []string{inService + ".secrets", inJob + ".secrets"}, typos: 1,
-		advice: "write it in a service's secrets, beside source", near: regexp.MustCompile(`^x-(evn|environment)$`),
+		advice: "write it in a service's secrets, beside source", near: lazyregexp.New(`^x-(evn|environment)$`),
 		isOurs: func(path []string, value *yaml.Node) bool {
 			return slices.Contains(path, "secrets") && secretVariable.MatchString(value.Value)
 		},
@@ -76,7 +76,7 @@ var extensions = []extension{
 		isOurs: func(path []string, _ *yaml.Node) bool { return slices.Index(path, "jobs") == 0 },
 	},
 	{
-		name: certificateKey, places: []string{"secrets.*"}, typos: 2, near: regexp.MustCompile(`^x-certs?$`),
+		name: certificateKey, places: []string{"secrets.*"}, typos: 2, near: lazyregexp.New(`^x-certs?$`),
 		advice: "write it in a top-level secret, and give the service that secret",
 		isOurs: func(_ []string, value *yaml.Node) bool { return value.Kind == yaml.ScalarNode },
 	},
@@ -84,7 +84,7 @@ var extensions = []extension{
 	{name: safeDeploysKey, places: []string{""}, typos: 2, advice: "write it at the top level, for the whole stack"},
 	{
 		name: sleepKey, places: []string{""}, typos: 1, advice: "write it at the top level, for the whole stack",
-		near: regexp.MustCompile(`^x-(slepe|selep|sleep-?after|sleeping)$`),
+		near: lazyregexp.New(`^x-(slepe|selep|sleep-?after|sleeping)$`),
 	},
 }
 

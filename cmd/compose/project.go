@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // mountKey, in the long form of a bind mount, says what becomes of its source.
@@ -98,7 +99,7 @@ func (l *load) addBind(service string, v types.ServiceVolumeConfig, m mount.Moun
 	return nil
 }
 
-var homePrefix = regexp.MustCompile(`^(~|\$HOME|\$\{HOME\})/`)
+var homePrefix = lazyregexp.New(`^(~|\$HOME|\$\{HOME\})/`)
 
 // pathOf returns Bind.Path for a source. written is the source as the files have it.
 func (l *load) pathOf(source, written string) string {

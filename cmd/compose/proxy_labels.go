@@ -3,12 +3,12 @@ package compose
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
@@ -42,11 +42,11 @@ type proxyLabels struct {
 }
 
 var (
-	traefikRouter     = regexp.MustCompile(`^traefik\.http\.routers\.[^.]+\.(.+)$`)
-	traefikBalancer   = regexp.MustCompile(`^traefik\.http\.services\.[^.]+\.loadbalancer\.(.+)$`)
-	traefikEntryPoint = regexp.MustCompile(`(?i)^(web|web-?secure|https?)$`)
-	caddyLabel        = regexp.MustCompile(`^(caddy(?:_\d+)?)(?:\.(?:\d+_)?(.+))?$`)
-	caddyUpstreams    = regexp.MustCompile(`^\{\{ *upstreams(?: (https?|h2c))?(?: (\d+))? *\}\}$`)
+	traefikRouter     = lazyregexp.New(`^traefik\.http\.routers\.[^.]+\.(.+)$`)
+	traefikBalancer   = lazyregexp.New(`^traefik\.http\.services\.[^.]+\.loadbalancer\.(.+)$`)
+	traefikEntryPoint = lazyregexp.New(`(?i)^(web|web-?secure|https?)$`)
+	caddyLabel        = lazyregexp.New(`^(caddy(?:_\d+)?)(?:\.(?:\d+_)?(.+))?$`)
+	caddyUpstreams    = lazyregexp.New(`^\{\{ *upstreams(?: (https?|h2c))?(?: (\d+))? *\}\}$`)
 )
 
 // read reports whether the labels make a proxy send requests to the service.
@@ -113,11 +113,11 @@ const (
 )
 
 var (
-	plainRule = regexp.MustCompile(
+	plainRule = lazyregexp.New(
 		`^(?:` + ruleEither + `|` + ruleHosts + `(?:&&` + rulePath + `)?|` + rulePath + `&&` + ruleHosts + `)$`)
-	pathInRule  = regexp.MustCompile(rulePath)
-	valueInRule = regexp.MustCompile(ruleValue)
-	ruleSpaces  = regexp.MustCompile(`\s*(&&|\|\||[(),])\s*`)
+	pathInRule  = lazyregexp.New(rulePath)
+	valueInRule = lazyregexp.New(ruleValue)
+	ruleSpaces  = lazyregexp.New(`\s*(&&|\|\||[(),])\s*`)
 )
 
 func (p *proxyLabels) readRule(rule string) bool {

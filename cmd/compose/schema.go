@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +12,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/interpolation"
 	"github.com/compose-spec/compose-go/v2/schema"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // schemaErrors finds invalid values in a document: required variables that are not set, and what the schema does not
@@ -53,7 +54,7 @@ func (l *load) schemaErrors(doc *yaml.Node) []error {
 }
 
 // keyName is the schema's pattern for names.
-var keyName = regexp.MustCompile(`^[a-zA-Z0-9._-]+$`)
+var keyName = lazyregexp.New(`^[a-zA-Z0-9._-]+$`)
 
 // invalid validates one value with the schema, as if the file had nothing else.
 func (l *load) invalid(value any, path ...string) []error {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"sort"
 	"strconv"
@@ -15,6 +14,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/docker/api/types/swarm"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Swarm's limits, in bytes.
@@ -174,7 +175,7 @@ func fileTarget(r types.FileReferenceConfig) *swarm.SecretReferenceFileTarget {
 }
 
 // decimalMode matches a mode that was probably meant to be octal: 400 is a decimal number in YAML, 0400 an octal one.
-var decimalMode = regexp.MustCompile(`^[0-7]{3}$`)
+var decimalMode = lazyregexp.New(`^[0-7]{3}$`)
 
 // noteDecimalModes adds notes on modes without a leading 0. section is secrets or configs.
 func (l *load) noteDecimalModes(service, section string) {

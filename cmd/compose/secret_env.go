@@ -2,19 +2,19 @@ package compose
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // secretEnvKey, in a service's reference to a secret, names a variable that gets the secret, too.
 const secretEnvKey = "x-env"
 
-var secretVariable = regexp.MustCompile(`^[[:alpha:]_][[:alnum:]_.]*$`)
+var secretVariable = lazyregexp.New(`^[[:alpha:]_][[:alnum:]_.]*$`)
 
 // containerLabels returns the labels of a service's containers, with the one for its secrets as variables.
 func containerLabels(l *load, service string, s *types.ServiceConfig) map[string]string {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,8 @@ import (
 	"github.com/distribution/reference"
 	"github.com/docker/cli/opts"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // translate converts the project into a stack.
@@ -294,7 +295,7 @@ func nanoCPUs(n types.NanoCPUs) (int64, error) {
 }
 
 // spreadable matches the labels over which replicas can be spread. A swarm ignores other preferences.
-var spreadable = regexp.MustCompile(`(?i)^(node|engine)\.labels\..`)
+var spreadable = lazyregexp.New(`(?i)^(node|engine)\.labels\..`)
 
 func (l *load) placement(name, platform string, p types.Placement) *swarm.Placement {
 	out := &swarm.Placement{Constraints: p.Constraints, MaxReplicas: p.MaxReplicas}

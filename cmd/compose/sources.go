@@ -7,11 +7,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Limits for the files. They allow 400 services of 70 nodes each. Larger files are a mistake, or an attack.
@@ -172,7 +173,7 @@ func (s *sourceFiles) measure(f *sourceFile, doc *yaml.Node) error {
 }
 
 // ports matches what looks like a range of published ports: 8000-8010:80/tcp.
-var ports = regexp.MustCompile(`^(?:[\d.]+:|\[[\da-f:]+\]:)?(\d{1,5})-(\d{1,5})(?::\d{1,5}(?:-\d{1,5})?)?(?:/\w+)?$`)
+var ports = lazyregexp.New(`^(?:[\d.]+:|\[[\da-f:]+\]:)?(\d{1,5})-(\d{1,5})(?::\d{1,5}(?:-\d{1,5})?)?(?:/\w+)?$`)
 
 // portCount is the number of additional entries that a range of ports becomes.
 func portCount(text string) int {

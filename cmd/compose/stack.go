@@ -3,12 +3,13 @@ package compose
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"strings"
 
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Docker's labels for the objects of a stack, so that Docker's tools recognize stacks deployed by meshswarm.
@@ -151,7 +152,7 @@ func (s *Stack) labels(own map[string]string) map[string]string {
 // maxServiceName is the maximum length of a service's name, because it is also a DNS name.
 const maxServiceName = 63
 
-var swarmName = regexp.MustCompile(`^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$`)
+var swarmName = lazyregexp.New(`^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$`)
 
 // maxStackName leaves room for an underscore and one letter of a service's name.
 const maxStackName = maxServiceName - 2

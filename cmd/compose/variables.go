@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"iter"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Variable is a variable that the files use, other than as ${NAME:-}, which says that it may be missing.
@@ -45,9 +46,9 @@ func (l *load) noteLookup(name, value string, isSet bool) {
 // Both patterns also match $$, so that an escaped dollar sign begins no variable.
 var (
 	// plainUse matches $NAME and ${NAME}.
-	plainUse = regexp.MustCompile(`\$\$|\$\{([A-Za-z_]\w*)\}|\$([A-Za-z_]\w*)`)
+	plainUse = lazyregexp.New(`\$\$|\$\{([A-Za-z_]\w*)\}|\$([A-Za-z_]\w*)`)
 	// defaultUse matches ${NAME:-DEFAULT} and ${NAME-DEFAULT}, up to the brace or to a variable in the default.
-	defaultUse = regexp.MustCompile(`\$\$|\$\{([A-Za-z_]\w*):?-([^$}]*)(\}?)`)
+	defaultUse = lazyregexp.New(`\$\$|\$\{([A-Za-z_]\w*):?-([^$}]*)(\}?)`)
 )
 
 // variableFinder collects the variables of the files.

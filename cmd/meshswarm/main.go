@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"slices"
 	"syscall"
 
@@ -35,8 +36,19 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/web"
 )
 
+// commandGCPercent lets the heap reach 8 MB before the first garbage collection, so that short commands need none.
+const commandGCPercent = 200
+
 func main() {
+	setGCPercent(commandGCPercent)
 	os.Exit(run(os.Args, runNode))
+}
+
+// setGCPercent tunes the garbage collector, unless the user has.
+func setGCPercent(percent int) {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(percent)
+	}
 }
 
 // run executes a command line and returns the exit code. runs is the function with which `up` runs the node.

@@ -41,22 +41,26 @@ func localCommands(p *command.Program, runs nodeFunc) func(name string) *cli.Com
 		local.BootCommand(p), local.UninstallCommand(p), lab.Command(p), doctor.Command(p),
 		doctor.SupportBundleCommand(p), local.EnrollCommand(p),
 	}
-	resumeBefore(all)
+	prepareForNode(all)
 
 	return func(name string) *cli.Command {
 		return all[slices.IndexFunc(all, func(c *cli.Command) bool { return c.Name == name })]
 	}
 }
 
-// resumeBefore makes commands and their subcommands initialize the packages that cmd/meshswarm/early/slim has
-// postponed.
-func resumeBefore(commands []*cli.Command) {
+// defaultGCPercent is Go's default, from which internal/gcpolicy starts.
+const defaultGCPercent = 100
+
+// prepareForNode makes commands and their subcommands undo what only speeds up short commands: they initialize the
+// packages that cmd/meshswarm/early/slim has postponed, and collect garbage as usual.
+func prepareForNode(commands []*cli.Command) {
 	for _, c := range commands {
-		resumeBefore(c.Subcommands)
+		prepareForNode(c.Subcommands)
 
 		if action := c.Action; action != nil {
 			c.Action = func(cc *cli.Context) error {
 				inittask.Resume()
+				setGCPercent(defaultGCPercent)
 				return action(cc)
 			}
 		}

@@ -3,11 +3,12 @@ package dns
 import (
 	"cmp"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/net/publicsuffix"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Network is what the service DNS needs of an overlay network.
@@ -145,7 +146,7 @@ func (v Names) addrs(name string, owners []string) (addrs []netip.Addr, vip bool
 var privateDomains = []string{"internal", "intranet", "private", "corp", "home", "lan", "local", "localdomain"}
 
 // swarmHost matches the forms of the swarm's names: NAME, tasks.NAME, peers.NAME, SLOT.NAME and a task's container.
-var swarmHost = regexp.MustCompile(`^((tasks|peers|[0-9]+)\.)?[^.]+$|\.[0-9a-z]{25}$`)
+var swarmHost = lazyregexp.New(`^((tasks|peers|[0-9]+)\.)?[^.]+$|\.[0-9a-z]{25}$`)
 
 // internal reports whether a name that is unknown here is a name of the swarm, such as that of a service that is gone.
 // Queries for such names must not leak to upstream name servers. If a network has the name of a domain (shop, lan),

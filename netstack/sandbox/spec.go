@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/netstack/tasksocket"
 )
 
@@ -89,7 +89,7 @@ type DeviceSpec struct {
 	MTU int `json:"MTU"`
 }
 
-var deviceName = regexp.MustCompile(`^[a-z][a-z0-9]{0,14}$`)
+var deviceName = lazyregexp.New(`^[a-z][a-z0-9]{0,14}$`)
 
 // Validate returns the first error in the spec.
 func (s Spec) Validate() error {

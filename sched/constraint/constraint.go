@@ -5,17 +5,17 @@ package constraint
 import (
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // The characters that Swarm allows (swarmkit manager/constraint).
 var (
-	constraintKey   = regexp.MustCompile(`(?i)^[a-z_][a-z0-9\-_.]+$`)
-	constraintValue = regexp.MustCompile(`(?i)^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$`)
+	constraintKey   = lazyregexp.New(`(?i)^[a-z_][a-z0-9\-_.]+$`)
+	constraintValue = lazyregexp.New(`(?i)^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$`)
 )
 
 const (

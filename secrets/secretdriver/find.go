@@ -11,12 +11,13 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types"
 	"github.com/docker/go-connections/tlsconfig"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // directories returns dir and the directories where Docker looks. runtime is the account's XDG_RUNTIME_DIR.
@@ -29,7 +30,7 @@ func directories(dir, runtime string) (sockets, specs []string) {
 }
 
 // validName keeps a driver's name from being a path out of the directories.
-var validName = regexp.MustCompile(
+var validName = lazyregexp.New(
 	`^[a-zA-Z0-9][a-zA-Z0-9_.-]*(/[a-zA-Z0-9][a-zA-Z0-9_.-]*)*(:[a-zA-Z0-9_.-]+)?$`)
 
 // find finds the plugin of a name: in the directories, or among the engine's.

@@ -3,7 +3,6 @@ package cron
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,8 @@ import (
 	_ "time/tzdata" // a manager's machine may have no zone database
 
 	"github.com/hashicorp/cronexpr"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Schedule is one cron line with its options.
@@ -102,7 +103,7 @@ func (s *Schedule) setLine(fields []string) (err error) {
 	return nil
 }
 
-var span = regexp.MustCompile(`^(\w+)-(\w+)(?:/(\d+))?$`)
+var span = lazyregexp.New(`^(\w+)-(\w+)(?:/(\d+))?$`)
 
 // checkRanges refuses a range that goes backwards, which the library would ignore. It adds Sunday to a range of
 // weekdays that ends with it, which the library would leave out.

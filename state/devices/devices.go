@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Label lists a service's devices, with commas. Each is PATH[:TARGET[:PERMISSIONS]], or KIND=NAME for a device of the
@@ -44,8 +45,8 @@ type Device struct {
 const allPermissions = "rwm"
 
 var (
-	permissionsForm = regexp.MustCompile(`^[rwm]{1,3}$`)
-	cdiForm         = regexp.MustCompile(`^([a-zA-Z][\w.-]*/[a-zA-Z][\w.-]*)(?:=(\w[\w.:-]*)|\*([1-9]\d{0,2}))$`)
+	permissionsForm = lazyregexp.New(`^[rwm]{1,3}$`)
+	cdiForm         = lazyregexp.New(`^([a-zA-Z][\w.-]*/[a-zA-Z][\w.-]*)(?:=(\w[\w.:-]*)|\*([1-9]\d{0,2}))$`)
 
 	errForm = errors.New("write an absolute path such as /dev/dri, or a CDI name such as nvidia.com/gpu=0")
 )

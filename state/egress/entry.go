@@ -4,9 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Entry is one destination of a list. It has a Name, a Subnet, or neither, which stands for Public.
@@ -22,10 +23,10 @@ type Entry struct {
 const maxName = 253
 
 var (
-	nameForm    = regexp.MustCompile(`^(\*\.)?([a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}$`)
-	numericForm = regexp.MustCompile(`(^|\.)[0-9]+$`)
+	nameForm    = lazyregexp.New(`^(\*\.)?([a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}$`)
+	numericForm = lazyregexp.New(`(^|\.)[0-9]+$`)
 	// addressPattern matches an IPv4 address with wildcards.
-	addressPattern = regexp.MustCompile(`^[0-9][0-9.]*\*[*.]*$`)
+	addressPattern = lazyregexp.New(`^[0-9][0-9.]*\*[*.]*$`)
 
 	errForm = errors.New("write public, a name, an address or a subnet, with an optional port, such as " +
 		"api.example.com:443 or 192.0.2.0/24")

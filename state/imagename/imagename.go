@@ -12,10 +12,11 @@ package imagename
 import (
 	"encoding/hex"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/distribution/reference"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 const (
@@ -30,8 +31,8 @@ const (
 )
 
 var (
-	plainSegment = regexp.MustCompile(`^[a-z0-9]+((_|__|-+)[a-z0-9]+)*$`)
-	notInPath    = regexp.MustCompile(`[^a-z0-9.-]+`)
+	plainSegment = lazyregexp.New(`^[a-z0-9]+((_|__|-+)[a-z0-9]+)*$`)
+	notInPath    = lazyregexp.New(`[^a-z0-9.-]+`)
 )
 
 func segment(stack string) string {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -89,7 +89,7 @@ func (s Site) FindAuthSite(stack string, all []ServiceSite) (found int, byName b
 }
 
 // htpasswdLine is a user with a hash of bcrypt. Its cost is at most 14, about a second.
-var htpasswdLine = regexp.MustCompile(`^([^:]+):(\$2[aby]\$(?:0[4-9]|1[0-4])\$[./A-Za-z0-9]+)$`)
+var htpasswdLine = lazyregexp.New(`^([^:]+):(\$2[aby]\$(?:0[4-9]|1[0-4])\$[./A-Za-z0-9]+)$`)
 
 const bcryptLength = 60
 

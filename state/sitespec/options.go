@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"net/textproto"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/spelling"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -240,8 +240,8 @@ func parseTimeout(text string) (string, error) {
 }
 
 var (
-	headerName = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")
-	hostHeader = regexp.MustCompile(`^[][A-Za-z0-9._:-]+$`)
+	headerName = lazyregexp.New("^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")
+	hostHeader = lazyregexp.New(`^[][A-Za-z0-9._:-]+$`)
 )
 
 // framingHeaders belong to one connection, or say how a message is to be read.

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -95,9 +95,9 @@ func (e *SiteError) Unwrap() error { return e.Err }
 // These expressions do not check lengths, because a counted repetition such as {1,63} costs every process about a
 // kilobyte for each count.
 var (
-	hostLabel  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
-	sitePath   = regexp.MustCompile(`^[A-Za-z0-9/._~@+-]*$`)
-	secretName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`)
+	hostLabel  = lazyregexp.New(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+	sitePath   = lazyregexp.New(`^[A-Za-z0-9/._~@+-]*$`)
+	secretName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`)
 )
 
 // ParseSite reads HOST[/PATH]:PORT[,OPTION…]. A site with the option redirect or status has no port. The value of an

@@ -3,10 +3,10 @@ package allowlist
 import (
 	"bytes"
 	"encoding/json"
-	"regexp"
 	"strings"
 	"sync"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -107,7 +107,7 @@ type filter struct {
 
 func newFilter() *filter { return &filter{unmarked: map[string]string{}} }
 
-var objectName = regexp.MustCompile(`^\w[\w.:-]*$`)
+var objectName = lazyregexp.New(`^\w[\w.:-]*$`)
 
 // reduceString returns what is left of a string, and false if that is nothing.
 func (texts *filter) reduceString(f *fields, s string) (string, bool) {
@@ -124,7 +124,7 @@ func (texts *filter) reduceString(f *fields, s string) (string, bool) {
 	return withoutLogin(s), f.takesScalar()
 }
 
-var urlLogin = regexp.MustCompile(`://[^/\s]*@`)
+var urlLogin = lazyregexp.New(`://[^/\s]*@`)
 
 // withoutLogin removes the user and the password from the URLs in a listed text.
 func withoutLogin(text string) string {

@@ -2,11 +2,11 @@ package allowlist
 
 import (
 	"log/slog"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -28,15 +28,15 @@ var logKeys = strings.Fields(`time level component node service task slot networ
 var plainComponents = []string{"raft", "mesh", "netstack", "rpc", "notify"}
 
 var (
-	recordStart = regexp.MustCompile(`^time=[0-9]\S* level=(DEBUG|INFO|WARN|ERROR) msg=`)
-	attrKey     = regexp.MustCompile(`^[\w.-]+=`)
-	plainWords  = regexp.MustCompile(`^[a-zA-Z' ]*$`)
+	recordStart = lazyregexp.New(`^time=[0-9]\S* level=(DEBUG|INFO|WARN|ERROR) msg=`)
+	attrKey     = lazyregexp.New(`^[\w.-]+=`)
+	plainWords  = lazyregexp.New(`^[a-zA-Z' ]*$`)
 
 	// The lines of a crash. A call is followed by its source line, and its arguments may be data.
-	crashReason = regexp.MustCompile(`^(panic|fatal error|SIG[A-Z]+): `)
-	goroutine   = regexp.MustCompile(`^goroutine [0-9]+ (\w+=\w+ )*\[[\w ,.()]+\]:$`)
-	call        = regexp.MustCompile(`^(created by )?[\w./%-]+(\(\*?[\w.\[\]]+\))?[\w.\[\]-]*`)
-	sourceLine  = regexp.MustCompile(`^\t\S+\.(go|s):[0-9]+`)
+	crashReason = lazyregexp.New(`^(panic|fatal error|SIG[A-Z]+): `)
+	goroutine   = lazyregexp.New(`^goroutine [0-9]+ (\w+=\w+ )*\[[\w ,.()]+\]:$`)
+	call        = lazyregexp.New(`^(created by )?[\w./%-]+(\(\*?[\w.\[\]]+\))?[\w.\[\]-]*`)
+	sourceLine  = lazyregexp.New(`^\t\S+\.(go|s):[0-9]+`)
 )
 
 // Log returns the listed part of a node's log, whichever version has written it: the records with their messages and

@@ -4,12 +4,13 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // quoting matches the words after which a message quotes a task's command or its output.
-var quoting = regexp.MustCompile(strings.Join([]string{
+var quoting = lazyregexp.New(strings.Join([]string{
 	"create container", "start container", "dockerexec: unhealthy container", state.NotHealthyYet,
 	"post_start failed", state.PreStopFailed,
 	"the command " + regexp.QuoteMeta(state.LabelVolumeBefore) + `( of service [\w.-]+)?`,

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -40,7 +40,7 @@ func managerProblems(nodes []swarm.Node) []Problem {
 }
 
 // plainName matches the host names that are safe in a shell command. Nodes choose their names themselves.
-var plainName = regexp.MustCompile(`^[[:alnum:]][[:alnum:]_.-]*$`)
+var plainName = lazyregexp.New(`^[[:alnum:]][[:alnum:]_.-]*$`)
 
 // nodeProblems returns the problem with a node's state or availability, if any. names counts the nodes with each host
 // name: a suggested command needs the ID if there are several.

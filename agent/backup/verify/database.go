@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/devices"
@@ -133,7 +133,7 @@ func (d *Database) isClient() bool {
 }
 
 // dumps matches the programs that copy another server's data.
-var dumps = regexp.MustCompile(`\b(mysqldump|mariadb-dump|mongodump)\b|-cli\b.*--rdb\b`)
+var dumps = lazyregexp.New(`\b(mysqldump|mariadb-dump|mongodump)\b|-cli\b.*--rdb\b`)
 
 // mayBeClient reports whether the service runs a program of its own on files that only the image's name suggests to be
 // a database. It is valid after findData.

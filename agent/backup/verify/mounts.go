@@ -3,13 +3,13 @@ package verify
 import (
 	"context"
 	"path"
-	"regexp"
 	"slices"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 )
@@ -43,7 +43,7 @@ type restored struct {
 }
 
 // unneeded matches the targets of mounts without which a database that has its data starts all the same.
-var unneeded = regexp.MustCompile(`^/(etc/(localtime|timezone)|docker-entrypoint-initdb\.d(/.*)?|dev/shm)$`)
+var unneeded = lazyregexp.New(`^/(etc/(localtime|timezone)|docker-entrypoint-initdb\.d(/.*)?|dev/shm)$`)
 
 // locate returns the mounts for those of a slot's data that go to an off-site store from the holder of a set.
 func (r *run) locate(

@@ -2,19 +2,19 @@ package verify
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 var (
-	redisProgram = regexp.MustCompile(`^(redis|valkey)-server$`)
+	redisProgram = lazyregexp.New(`^(redis|valkey)-server$`)
 	// redisScript matches a shell's script whose last command starts the server.
-	redisScript = regexp.MustCompile(`(^|[\s;&/])(redis|valkey)-server(\s[^;&|#<>\n]*)?$`)
+	redisScript = lazyregexp.New(`(^|[\s;&/])(redis|valkey)-server(\s[^;&|#<>\n]*)?$`)
 )
 
 // logNotices makes Redis or Valkey print that it has loaded its files, whatever its options and its configuration file

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"sync"
 
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Append adds the lines of r to the series with an ID, and returns when they are on the disk. That takes two syncs, so
@@ -171,7 +171,7 @@ func (sr *series) lastSegment() *segment {
 	return sr.segments[len(sr.segments)-1]
 }
 
-var unsafeInName = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
+var unsafeInName = lazyregexp.New(`[^a-zA-Z0-9_-]`)
 
 // fileName returns the name of a segment's file. It begins with the service's name, for users who read the files. The
 // Store ignores the names, and reads the headers.

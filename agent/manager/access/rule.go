@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/filters"
 
 	"github.com/meshswarm/meshswarm/agent/api/allowlist"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -46,7 +46,7 @@ type Rule struct {
 
 // inTask matches the path of a request to a task's engine, with an optional API version. Group 1 is what follows an
 // exec's ID, and group 2 is any other path.
-var inTask = regexp.MustCompile(`^engine/(?:v[0-9.]+/)?(?:exec/[0-9a-zA-Z]+(/[a-z]+)|([a-z_/]+))$`)
+var inTask = lazyregexp.New(`^engine/(?:v[0-9.]+/)?(?:exec/[0-9a-zA-Z]+(/[a-z]+)|([a-z_/]+))$`)
 
 // Admit returns the rule for the request of somebody who is no admin, or why the request is refused. route is the
 // pattern that it matches, and rest the value of "{path...}" at its end. Admit may replace the request's body.

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/docker/docker/api/types/mount"
@@ -13,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -23,7 +23,7 @@ const (
 )
 
 // dnsName matches names that are valid as a DNS component.
-var dnsName = regexp.MustCompile(`^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$`)
+var dnsName = lazyregexp.New(`^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$`)
 
 func validateName(name string) error {
 	switch {
@@ -102,7 +102,7 @@ func validateResources(r *swarm.ResourceRequirements) error {
 }
 
 // genericKind excludes characters that cannot be in the name of an environment variable or in lists of KIND=VALUE.
-var genericKind = regexp.MustCompile(`^[!-+\--<>-~]+$`)
+var genericKind = lazyregexp.New(`^[!-+\--<>-~]+$`)
 
 // validateGeneric checks reserved generic resources. A service reserves an amount; the scheduler chooses which of a
 // node's named resources it gets.

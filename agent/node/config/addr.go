@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/hostnet"
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -125,7 +125,7 @@ func lookupHost(ctx context.Context, v string, last netip.Addr) (netip.Addr, err
 }
 
 // hostName matches host names; the resolver knows the rest of their rules.
-var hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9.-]*$`)
+var hostName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9.-]*$`)
 
 func parsePools(pools []string, subnetSize int) ([]netip.Prefix, error) {
 	out := make([]netip.Prefix, 0, len(pools))

@@ -2,7 +2,8 @@ package config
 
 import (
 	"net/http"
-	"regexp"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // shutdownGuard keeps a client from creating and starting containers on an engine that is shutting down.
@@ -22,7 +23,7 @@ func newShutdownGuard(next http.RoundTripper, base *http.Transport) shutdownGuar
 	return shutdownGuard{next: next, fresh: fresh}
 }
 
-var createOrStart = regexp.MustCompile(`/containers/(create|[^/]+/start)$`)
+var createOrStart = lazyregexp.New(`/containers/(create|[^/]+/start)$`)
 
 // RoundTrip implements http.RoundTripper.
 func (g shutdownGuard) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -2,12 +2,13 @@ package config
 
 import (
 	"net/http"
-	"regexp"
 	"strings"
 	"sync/atomic"
 
 	"github.com/docker/docker/api"
 	"github.com/docker/docker/api/types/versions"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // renegotiator keeps a client working when its engine is replaced by one that refuses the negotiated API version, as
@@ -17,7 +18,7 @@ type renegotiator struct {
 	version atomic.Pointer[string] // nil until the engine has refused the client's own
 }
 
-var pathVersion = regexp.MustCompile(`/v(1\.\d+)/`)
+var pathVersion = lazyregexp.New(`/v(1\.\d+)/`)
 
 // RoundTrip repeats a request that the engine has refused, if its answer calls for another version.
 func (t *renegotiator) RoundTrip(r *http.Request) (*http.Response, error) {

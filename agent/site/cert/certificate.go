@@ -6,10 +6,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"regexp"
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -24,7 +24,7 @@ const (
 )
 
 // encryptedKey matches both forms of a key with a passphrase in PEM.
-var encryptedKey = regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED`)
+var encryptedKey = lazyregexp.New(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED`)
 
 // install validates a chain and its key, both PEM, and stores them in c with the time of renewal. After an error c is
 // unchanged. No error quotes the key.

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -163,7 +163,7 @@ func (a *attempt) open(ctx context.Context) (order state.Order, err error) {
 }
 
 // nextPage finds the link to the rest of a list (RFC 8555, 7.1.2.1).
-var nextPage = regexp.MustCompile(`<([^>]+)>;\s*rel="?next`)
+var nextPage = lazyregexp.New(`<([^>]+)>;\s*rel="?next`)
 
 // lostOrder returns the URL of an open order for the host among the account's latest, or "". Not every CA lists them:
 // Let's Encrypt does not, but answers a repeated order with the open one.

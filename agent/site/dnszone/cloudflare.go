@@ -11,12 +11,12 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/retryafter"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/sitespec"
@@ -34,9 +34,9 @@ const (
 )
 
 var (
-	apiToken = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
+	apiToken = lazyregexp.New(`^[A-Za-z0-9_.-]+$`)
 	// globalKey has the two forms of an account's Global API Key, which the dashboard shows beside the tokens.
-	globalKey = regexp.MustCompile(`^cfk_|^[0-9a-f]{37}$`)
+	globalKey = lazyregexp.New(`^cfk_|^[0-9a-f]{37}$`)
 )
 
 // cloudflare is a client of version 4 of Cloudflare's API.

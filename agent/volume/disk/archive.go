@@ -11,7 +11,6 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -21,13 +20,14 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/copier"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // passMagic is the start of an encoded pass (agent/snapshot). An import accepts that format besides tar archives.
 const passMagic = "MSVS" + string(rune(snapshot.Version))
 
 // validName matches the names that all engines allow for volumes.
-var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
+var validName = lazyregexp.New(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
 // ServeArchive answers api.RouteNodeExport and RouteNodeImport. Its errors have the classes of errdefs.
 func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.Request) (err error) {

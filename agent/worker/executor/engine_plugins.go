@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/docker/docker/api/types/filters"
@@ -14,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/usage"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -120,7 +120,7 @@ func (ec *engineClient) effectiveSpec(t *state.AssignedTask, info Engine) (_ swa
 }
 
 // missingSysctl matches an error of the built-in engine. Docker's API carries only its text.
-var missingSysctl = regexp.MustCompile(`set the sysctl (net\.\S{1,100}): no such file`)
+var missingSysctl = lazyregexp.New(`set the sysctl (net\.\S{1,100}): no such file`)
 
 // maxNoSysctls bounds the size of the node's description.
 const maxNoSysctls = 64

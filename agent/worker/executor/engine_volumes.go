@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -26,7 +26,7 @@ import (
 const labelAnonymous = "com.docker.volume.anonymous"
 
 // randomName matches the names that engines give to volumes without one.
-var randomName = regexp.MustCompile(`^[0-9a-f]{64}$`)
+var randomName = lazyregexp.New(`^[0-9a-f]{64}$`)
 
 func anonymous(v *volume.Volume) bool {
 	_, marked := v.Labels[labelAnonymous]

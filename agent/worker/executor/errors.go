@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +13,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -66,7 +66,7 @@ func isMissingSource(err error) bool {
 }
 
 // deniedPull matches what engines say when a registry wants a login. The errors of a pull come as text alone.
-var deniedPull = regexp.MustCompile(`(?i)access denied|denied:|unauthorized|authentication required|no basic auth`)
+var deniedPull = lazyregexp.New(`(?i)access denied|denied:|unauthorized|authentication required|no basic auth`)
 
 // loginHint adds advice about --with-registry-auth to the error of a pull that may have failed for lack of a login.
 func loginHint(err error, auth string) error {
@@ -78,7 +78,7 @@ func loginHint(err error, auth string) error {
 }
 
 // busyPull matches what engines say when a registry is at its rate limit or out of order.
-var busyPull = regexp.MustCompile(`(?i)too ?many ?requests|status( code)?:? (429|5\d\d)\b|\bunavailable: |` +
+var busyPull = lazyregexp.New(`(?i)too ?many ?requests|status( code)?:? (429|5\d\d)\b|\bunavailable: |` +
 	`service unavailable|bad gateway|gateway time-?out`)
 
 // pullRemedy says what to do about an image that no node has and whose pull has failed.

@@ -6,12 +6,12 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/internal/filesystem"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // A task's log has at most logFiles files of logSize, unless its service or its engine says otherwise.
@@ -96,7 +96,7 @@ func (c *controller) createWithLogLimit(
 	return create()
 }
 
-var podmanLogSize = regexp.MustCompile(`(?m)^\s*log_size_max\s*=`)
+var podmanLogSize = lazyregexp.New(`(?m)^\s*log_size_max\s*=`)
 
 // podmanLimitsLogs reports whether a containers.conf sets the size of logs. Podman's API does not show that.
 func podmanLimitsLogs() bool {

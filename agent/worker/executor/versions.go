@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -41,7 +41,7 @@ const (
 )
 
 // versionSuffix ends the name of a version if the volume's own name was taken.
-var versionSuffix = regexp.MustCompile(`\.(copy|fork)-[0-9a-z]{8}$`)
+var versionSuffix = lazyregexp.New(`\.(copy|fork)-[0-9a-z]{8}$`)
 
 // volumeVersions keeps the records of the volumes that started with files. Work on the versions of a volume needs its
 // lock in guard, which withLocked takes.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -18,10 +17,11 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // notInContextName matches what the docker command does not accept in the name of a context.
-var notInContextName = regexp.MustCompile(`[^a-zA-Z0-9_.+-]`)
+var notInContextName = lazyregexp.New(`[^a-zA-Z0-9_.+-]`)
 
 func importCommand(p *command.Program) *cli.Command {
 	var prefix string

@@ -6,10 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // A login takes about nine round trips, so ssh keeps its connection for the next command (ControlMaster).
@@ -26,10 +27,10 @@ const (
 var (
 	// unkeepable matches the settings with which no connection is kept. With a ControlPath, the user shares connections
 	// already. A forwarding would keep its port, and a proxy would end with the command that has started it.
-	unkeepable = regexp.MustCompile(
+	unkeepable = lazyregexp.New(
 		`(?m)^(controlpath|proxyjump|proxycommand|localforward|remoteforward|dynamicforward|tunnel [^f])`)
 	// plainPath matches a path in which ssh expands and splits nothing.
-	plainPath = regexp.MustCompile(`^/[\w./+-]+$`)
+	plainPath = lazyregexp.New(`^/[\w./+-]+$`)
 )
 
 // keepOptions returns the options that make ssh share and keep a connection.

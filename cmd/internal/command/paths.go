@@ -7,13 +7,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/adrg/xdg"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // HostEnv is the environment variable with the node's address.
@@ -117,7 +117,7 @@ func UpLine(dataDir string) string {
 	return "meshswarm up --data-dir " + output.ShellWord(dataDir)
 }
 
-var advisedCommand = regexp.MustCompile(`\bmeshswarm (up|down|leave|node|swarm|service|status|doctor)\b`)
+var advisedCommand = lazyregexp.New(`\bmeshswarm (up|down|leave|node|swarm|service|status|doctor)\b`)
 
 // ForNode rewrites the commands in a piece of advice so that they act on the node of a data directory, and not on the
 // default node. socket is that node's socket, or "" if the user has already named it.

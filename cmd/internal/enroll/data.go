@@ -3,12 +3,12 @@ package enroll
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/docker/docker/api/types/filters"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -26,7 +26,7 @@ func LoneData(ctx context.Context, manager api.Client, nodeID string) ([]string,
 }
 
 // anonymous matches the names that engines make up for volumes that end with their container.
-var anonymous = regexp.MustCompile(`^[0-9a-f]{64}$`)
+var anonymous = lazyregexp.New(`^[0-9a-f]{64}$`)
 
 func loneData(nodeID string, volumes []api.SwarmVolume, stats api.Stats) (data []string) {
 	for _, v := range volumes {

@@ -12,21 +12,21 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 var (
 	// gitURL matches what Docker takes for a repository. No part of it can be an option of git or ssh.
-	gitURL = regexp.MustCompile(`^(https?://\S+\.git/?|(git|ssh)://[^-\s]\S*|git@[^-\s]\S*:\S+)$`)
+	gitURL = lazyregexp.New(`^(https?://\S+\.git/?|(git|ssh)://[^-\s]\S*|git@[^-\s]\S*:\S+)$`)
 	// urlLogin matches the login in a URL, even if the password has a slash that is not escaped.
-	urlLogin = regexp.MustCompile(`://([^/\s]*|[^/\s:]*:\d*[^/\d\s]\S*)@`)
+	urlLogin = lazyregexp.New(`://([^/\s]*|[^/\s:]*:\d*[^/\d\s]\S*)@`)
 	// gitLocation matches the variables with which a Git hook would point git at the user's own repository.
-	gitLocation = regexp.MustCompile(`^GIT_(DIR|WORK_TREE|INDEX_FILE|COMMON_DIR|NAMESPACE|QUARANTINE_PATH|` +
+	gitLocation = lazyregexp.New(`^GIT_(DIR|WORK_TREE|INDEX_FILE|COMMON_DIR|NAMESPACE|QUARANTINE_PATH|` +
 		`OBJECT_DIRECTORY|ALTERNATE_OBJECT_DIRECTORIES)=`)
 )
 

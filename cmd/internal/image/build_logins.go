@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
@@ -40,7 +40,7 @@ func loginsFor(p *command.Program, b *compose.Build, c *buildContext) map[string
 }
 
 // hostName matches what may be the host of a registry.
-var hostName = regexp.MustCompile(`(\[[0-9a-fA-F:]+\]|[\w.-]+)(:\d+)?`)
+var hostName = lazyregexp.New(`(\[[0-9a-fA-F:]+\]|[\w.-]+)(:\d+)?`)
 
 // usesRegistry returns a function that reports whether a build may ask the registry with a registryKey. It is enough
 // that the Dockerfile or an argument mentions the host, because the engine may understand more than readSources does.

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"syscall"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // maxLabNodes keeps the nodes within 127.0.0.1 … 127.0.0.100.
@@ -103,7 +103,7 @@ func (n *labNode) options(s *labState) *local.UpOptions {
 }
 
 // nodePrefix matches a label or resource for a single node.
-var nodePrefix = regexp.MustCompile(`^(node[0-9]+):(.*)$`)
+var nodePrefix = lazyregexp.New(`^(node[0-9]+):(.*)$`)
 
 // applyLabels adds to a node's options the labels and resources that are meant for that node, or for all nodes.
 func (n *labNode) applyLabels(o *local.UpOptions, labels, resources []string) error {

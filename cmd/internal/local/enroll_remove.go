@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/agent"
@@ -16,10 +15,11 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodelock"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // bootDataDir finds the data directory in the result of bootStatus.
-var bootDataDir = regexp.MustCompile(`'--data-dir' '([^']+)'`)
+var bootDataDir = lazyregexp.New(`'--data-dir' '([^']+)'`)
 
 // installedDataDir returns dir, or if that is empty, the directory of the node that starts at boot, or the default one.
 func installedDataDir(ctx context.Context, dir string) (string, error) {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/durable"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // maxLabel keeps the paths of sockets short.
@@ -160,7 +160,7 @@ func (h host) runsElsewhere(label string) bool {
 	return last.Locked && last.Elsewhere
 }
 
-var notInLabel = regexp.MustCompile(`[^a-z0-9-]+`)
+var notInLabel = lazyregexp.New(`[^a-z0-9-]+`)
 
 // labelFor shortens a host name to what may be in the names of files and units.
 func labelFor(name string, length int) string {

@@ -4,13 +4,14 @@ package output
 import (
 	"cmp"
 	"reflect"
-	"regexp"
 	"sort"
 	"strings"
 	"time"
 
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/go-units"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // Ellipsis cuts a text to a width.
@@ -22,7 +23,7 @@ func Ellipsis(s string, width int) string {
 	return string(letters[:width-1]) + "…"
 }
 
-var bareShellWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+var bareShellWord = lazyregexp.New(`^[\w@%+=:,./-]+$`)
 
 // ShellWord quotes a word of a command that a user is to copy, if a shell would change it.
 func ShellWord(word string) string {
@@ -75,7 +76,7 @@ func Table[T any](c formatter.Context, header formatter.SubContext, items []T, r
 	})
 }
 
-var templateField = regexp.MustCompile(`\.([A-Z]\w*)`)
+var templateField = lazyregexp.New(`\.([A-Z]\w*)`)
 
 // cells is a row of a table, by the names of its fields.
 type cells map[string]any

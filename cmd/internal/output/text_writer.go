@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/moby/term"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // textWriter shows control characters as text. Names, labels, messages and logs are written by other users and
@@ -20,15 +21,15 @@ import (
 type textWriter struct {
 	to io.Writer
 	// allowed matches the control codes that pass unchanged. It is anchored at the beginning of the text.
-	allowed *regexp.Regexp
+	allowed *lazyregexp.Regexp
 }
 
 // What a textWriter lets through.
 var (
-	LayoutCodes = regexp.MustCompile(`^(?:\t|\r?\n)`)
-	ColourCodes = regexp.MustCompile(`^(?:\t|\r?\n|\x1b\[[0-9;:]*m)`)
+	LayoutCodes = lazyregexp.New(`^(?:\t|\r?\n)`)
+	ColourCodes = lazyregexp.New(`^(?:\t|\r?\n|\x1b\[[0-9;:]*m)`)
 	// ProgressCodes adds the codes with which Docker's progress bars move up and down, and clear a line.
-	ProgressCodes = regexp.MustCompile(`^(?:[\t\r\n]|\x1b\[[0-9;:]*[mABK])`)
+	ProgressCodes = lazyregexp.New(`^(?:[\t\r\n]|\x1b\[[0-9;:]*[mABK])`)
 )
 
 // Write implements io.Writer.
@@ -44,7 +45,7 @@ func Printable(text string) string { return EscapeControls(text, nil) }
 
 // EscapeControls escapes control characters, bidirectional overrides, and bytes that are not UTF-8, except what allowed
 // matches. allowed may be nil. JSON stays valid, because the characters that it may contain raw become \uXXXX.
-func EscapeControls(text string, allowed *regexp.Regexp) string {
+func EscapeControls(text string, allowed *lazyregexp.Regexp) string {
 	var out strings.Builder
 	out.Grow(len(text))
 	for text != "" {
@@ -81,7 +82,7 @@ func Unfiltered(w io.Writer) io.Writer {
 func DataStream(w io.Writer) io.Writer { return Allowing(w, LayoutCodes) }
 
 // Allowing is DataStream with other codes that reach a terminal.
-func Allowing(w io.Writer, codes *regexp.Regexp) io.Writer {
+func Allowing(w io.Writer, codes *lazyregexp.Regexp) io.Writer {
 	if !IsTerminal(w) {
 		return Unfiltered(w)
 	}

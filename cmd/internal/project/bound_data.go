@@ -6,7 +6,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -22,9 +22,9 @@ import (
 
 var (
 	// keptDirectory matches the directories in which applications keep what their users give them.
-	keptDirectory = regexp.MustCompile(`/(uploads?|media|data|storage)/`)
+	keptDirectory = lazyregexp.New(`/(uploads?|media|data|storage)/`)
 	// derivedPath matches what a build or a program makes anew.
-	derivedPath = regexp.MustCompile(
+	derivedPath = lazyregexp.New(
 		`/(node_modules|vendor|\.?venv|__pycache__|\.?cache|framework|dist|build|static|logs?|tmp)/|\.log$`)
 )
 

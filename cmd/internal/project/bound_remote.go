@@ -10,7 +10,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
@@ -26,9 +26,9 @@ import (
 
 var (
 	// certificate matches the files that programs on a node renew, while a checkout may have old ones.
-	certificate = regexp.MustCompile(`\.(pem|crt|cer|key|csr|p12|pfx)$`)
+	certificate = lazyregexp.New(`\.(pem|crt|cer|key|csr|p12|pfx)$`)
 	// composeFile matches the files that take effect without being sent.
-	composeFile = regexp.MustCompile(`compose.*\.ya?ml$`)
+	composeFile = lazyregexp.New(`compose.*\.ya?ml$`)
 )
 
 // TaskFiles reads the files of a running task. It is safe for concurrent use.

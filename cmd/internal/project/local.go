@@ -8,9 +8,10 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // placeholders are files that only keep a directory in Git.
@@ -60,7 +61,7 @@ func isInside(dir, file string) bool {
 }
 
 // fileType matches names that hardly any directory has.
-var fileType = regexp.MustCompile(
+var fileType = lazyregexp.New(
 	`^\.env|.\.(conf|cfg|cnf|ini|json|ya?ml|toml|xml|properties|env|pem|crt|key|sql|sqlite3?|db|sh|py|txt|html)$`)
 
 func isDirWithFiles(dir string) bool { return isDir(dir) && hasFiles(dir) }
@@ -75,7 +76,7 @@ func looksLikeFile(source, target string) bool {
 }
 
 // dataFile matches the names of files that programs keep their data in.
-var dataFile = regexp.MustCompile(`^(PG_VERSION|ibdata1|WiredTiger|acme\.json)$|\.(rdb|aof|sqlite3?)$`)
+var dataFile = lazyregexp.New(`^(PG_VERSION|ibdata1|WiredTiger|acme\.json)$|\.(rdb|aof|sqlite3?)$`)
 
 var errLink = errors.New("is a link that leads")
 

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
-var notInNames = regexp.MustCompile(`[^a-zA-Z0-9_]+`)
+var notInNames = lazyregexp.New(`[^a-zA-Z0-9_]+`)
 
 // slug returns a path as a part of a name: data-pg for ./data/pg.
 func slug(p string) string {

@@ -5,11 +5,11 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
@@ -18,11 +18,11 @@ import (
 
 var (
 	// authoredFile matches the names of web builds and of settings.
-	authoredFile = regexp.MustCompile(`\.(html|m?js|css|env|conf|cfg|ini|toml|ya?ml)$|/\.env\.[^/]*$`)
+	authoredFile = lazyregexp.New(`\.(html|m?js|css|env|conf|cfg|ini|toml|ya?ml)$|/\.env\.[^/]*$`)
 	// dataDirectory matches the directories in which programs write such files, too.
-	dataDirectory = regexp.MustCompile(`/(uploads?|media|data|logs?|storage|tmp|var)/`)
+	dataDirectory = lazyregexp.New(`/(uploads?|media|data|logs?|storage|tmp|var)/`)
 	// buildFile matches the files that need the others of their build.
-	buildFile = regexp.MustCompile(`\.(html|m?js)$`)
+	buildFile = lazyregexp.New(`\.(html|m?js)$`)
 )
 
 // isAuthored reports whether a path of the project looks like a user's work, and not like a program's data.
@@ -192,7 +192,7 @@ func fromHere(file string) string {
 	return "./" + filepath.ToSlash(name)
 }
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+var plainWord = lazyregexp.New(`^[\w@%+=:,./-]+$`)
 
 func shellWord(word string) string {
 	if plainWord.MatchString(word) {

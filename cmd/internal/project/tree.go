@@ -11,11 +11,11 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
@@ -27,13 +27,13 @@ var errHuge = fmt.Errorf("it has more than the %d GiB or %d files and directorie
 
 var (
 	// secretFile matches the names of env files, keys and logins.
-	secretFile = regexp.MustCompile(`^\.env($|\.|rc$)|\.(env|key|p12|pfx|jks)$|^\.(npmrc|netrc|pgpass|htpasswd)$`)
+	secretFile = lazyregexp.New(`^\.env($|\.|rc$)|\.(env|key|p12|pfx|jks)$|^\.(npmrc|netrc|pgpass|htpasswd)$`)
 	// keystoreFile matches those among them that can be large.
-	keystoreFile = regexp.MustCompile(`\.(p12|pfx|jks)$`)
+	keystoreFile = lazyregexp.New(`\.(p12|pfx|jks)$`)
 	// privateKey matches a private key in PEM, by itself or in a string of JSON.
-	privateKey = regexp.MustCompile(`(?m)(^|: *")-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\r?$|\\n)`)
+	privateKey = lazyregexp.New(`(?m)(^|: *")-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\r?$|\\n)`)
 	// journalFile matches the names of SQLite's files beside a database.
-	journalFile = regexp.MustCompile(`^(.+)-(wal|shm|journal)$`)
+	journalFile = lazyregexp.New(`^(.+)-(wal|shm|journal)$`)
 )
 
 // serverFiles mark the directory of a database server.

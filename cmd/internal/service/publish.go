@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
@@ -70,7 +70,7 @@ func (o *publishOption) Set(text string) error {
 }
 
 // longRanges finds the fields of the long form that have a range.
-var longRanges = regexp.MustCompile(`(?i)\b(published|target)=(\d+)-(\d+)\b`)
+var longRanges = lazyregexp.New(`(?i)\b(published|target)=(\d+)-(\d+)\b`)
 
 // parsePorts returns the ports of a value without addresses, in ascending order. Unlike with the docker command, the
 // long form may have ranges, because only that form has a mode: published=5000-5999,target=5000-5999,mode=host.

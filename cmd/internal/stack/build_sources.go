@@ -3,7 +3,6 @@ package stack
 import (
 	"context"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
@@ -146,7 +146,7 @@ func runsBuild(spec swarm.ServiceSpec) bool {
 }
 
 // shortID matches the end of a name that imagename.Unique has made.
-var shortID = regexp.MustCompile(`-[0-9a-f]{12}$`)
+var shortID = lazyregexp.New(`-[0-9a-f]{12}$`)
 
 // isBuildOf reports whether name is one that a deploy gives its builds of a tag.
 func isBuildOf(name, tag string) bool {

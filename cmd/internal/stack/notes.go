@@ -3,12 +3,12 @@ package stack
 import (
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // A note describes something that lasts, such as a key that has no effect. It is printed when it is new for the stack,
@@ -24,7 +24,7 @@ type notebook struct {
 }
 
 // position matches the place in a Compose file that a note is about. It changes whenever lines are added above.
-var position = regexp.MustCompile(`\S+:\d+: `)
+var position = lazyregexp.New(`\S+:\d+: `)
 
 func hashOfNote(text string) string {
 	return fmt.Sprintf("%.6x", sha256.Sum256([]byte(position.ReplaceAllString(text, ""))))

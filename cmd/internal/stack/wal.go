@@ -3,7 +3,6 @@ package stack
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot/pgwal"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -19,7 +19,7 @@ import (
 
 // postgresTag matches the major version in the name of the official image, also in a mirror. The tags of other images
 // need not be PostgreSQL's versions.
-var postgresTag = regexp.MustCompile(`(?:^|^docker\.io/|(?:^|/)library/)postgres:(\d+)`)
+var postgresTag = lazyregexp.New(`(?:^|^docker\.io/|(?:^|/)library/)postgres:(\d+)`)
 
 // warnOfNoWAL warns of each replicated or backed-up PostgreSQL whose WAL is not sent, or will not be.
 func (plan *stackPlan) warnOfNoWAL(ctx context.Context) error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/spelling"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -88,7 +88,7 @@ func (d *directory) onlyStack() (subject, error) {
 	return subject{}, errors.New("name a site, a service or one of your stacks: " + strings.Join(d.scope.Stacks, ", "))
 }
 
-var aroundHost = regexp.MustCompile(`^(?:https?://)?([^/:]*)(?::[0-9]+)?`)
+var aroundHost = lazyregexp.New(`^(?:https?://)?([^/:]*)(?::[0-9]+)?`)
 
 // routeOf returns the route of a site that may be written as its URL.
 func routeOf(name string) string {
@@ -119,7 +119,7 @@ func (d *directory) find(name string) (found subject, exists bool) {
 	return found, true
 }
 
-var stackName = regexp.MustCompile(`^\w[\w.-]*$`)
+var stackName = lazyregexp.New(`^\w[\w.-]*$`)
 
 // guesses returns the removed stacks, services and sites that a name may have stood for.
 func (d *directory) guesses(name string) (all []subject) {

@@ -3,7 +3,6 @@ package dockerfile
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,6 +10,8 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 	"github.com/moby/buildkit/frontend/dockerfile/shell"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // ImportConfig returns the configuration of an imported image, which has only what these instructions set.
@@ -29,7 +30,7 @@ func ImportConfig(changes []string) (dockerspec.DockerOCIImageConfig, error) {
 
 // oneAssignment matches an ENV or LABEL whose value may have spaces without quotes. A Dockerfile has no such form, but
 // `import --change` accepts it.
-var oneAssignment = regexp.MustCompile(`(?i)^(\s*(?:ENV|LABEL)\s+[^\s=]+=)([^'\n]*)$`)
+var oneAssignment = lazyregexp.New(`(?i)^(\s*(?:ENV|LABEL)\s+[^\s=]+=)([^'\n]*)$`)
 
 // change applies the instructions of one change.
 func (w *stagePlanner) change(text string) error {

@@ -2,10 +2,11 @@ package supervisor
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
 // statusFile is an open /proc/PID/status, in which the kernel names the only real user.
@@ -15,8 +16,8 @@ type statusFile struct {
 }
 
 var (
-	statusPath = regexp.MustCompile(`^/proc/(?:\d+/task/)?(\d+)/status$`)
-	statusIDs  = regexp.MustCompile(`(?m)^Uid:.*\nGid:.*\n`)
+	statusPath = lazyregexp.New(`^/proc/(?:\d+/task/)?(\d+)/status$`)
+	statusIDs  = lazyregexp.New(`(?m)^Uid:.*\nGid:.*\n`)
 )
 
 // enteringStatus prepares the correction of a call that opens or reads the status of a process.

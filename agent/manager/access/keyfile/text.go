@@ -3,9 +3,9 @@ package keyfile
 import (
 	"bytes"
 	"encoding/base64"
-	"regexp"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/textfile"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -18,7 +18,7 @@ type form struct {
 	kind Kind
 	// start is how it begins, and pattern matches it from there.
 	start   string
-	pattern *regexp.Regexp
+	pattern *lazyregexp.Regexp
 	isValid func(match string) bool
 	// hasExamples is set if Docker's manuals show valid keys of this form, which a project may quote.
 	hasExamples bool
@@ -26,26 +26,26 @@ type form struct {
 
 var forms = []form{
 	{
-		kind: JoinToken, start: "SWMTKN-1-", pattern: regexp.MustCompile(`^[\w-]+`), hasExamples: true,
+		kind: JoinToken, start: "SWMTKN-1-", pattern: lazyregexp.New(`^[\w-]+`), hasExamples: true,
 		isValid: func(match string) bool {
 			_, err := secrets.ParseToken(match)
 			return err == nil
 		},
 	},
 	{
-		kind: UnlockKey, start: "SWMKEY-1-", pattern: regexp.MustCompile(`^[\w+/-]+`), hasExamples: true,
+		kind: UnlockKey, start: "SWMKEY-1-", pattern: lazyregexp.New(`^[\w+/-]+`), hasExamples: true,
 		isValid: func(match string) bool {
 			_, err := secrets.ParseUnlockKey(match)
 			return err == nil
 		},
 	},
 	{
-		kind: Passphrase, start: passphraseStart, pattern: regexp.MustCompile(`^[\w+/-]+=?`),
+		kind: Passphrase, start: passphraseStart, pattern: lazyregexp.New(`^[\w+/-]+=?`),
 		isValid: func(match string) bool { return isRandomKey(strings.TrimPrefix(match, passphraseStart)) },
 	},
 	{
 		// CI systems store an access file in base64.
-		kind: Access, start: "bWV0YS5qc29uAAAA", pattern: regexp.MustCompile(`^[A-Za-z0-9+/\s]+=*`),
+		kind: Access, start: "bWV0YS5qc29uAAAA", pattern: lazyregexp.New(`^[A-Za-z0-9+/\s]+=*`),
 		isValid: func(match string) bool {
 			encoded := strings.Join(strings.Fields(match), "")
 			content, _ := base64.StdEncoding.DecodeString(encoded) // the match may go on after the file's end
@@ -55,7 +55,7 @@ var forms = []form{
 }
 
 // assignment matches what precedes a value in an env file, in YAML, JSON or a file of variables.
-var assignment = regexp.MustCompile(`^\s*(?:export |- )?["']?([\w.-]+)["']?\s*[=:]\s*["']?$`)
+var assignment = lazyregexp.New(`^\s*(?:export |- )?["']?([\w.-]+)["']?\s*[=:]\s*["']?$`)
 
 // inText returns the first key in a text.
 func inText(text string) Key {

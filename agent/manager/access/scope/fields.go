@@ -3,13 +3,13 @@ package scope
 import (
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
@@ -153,7 +153,7 @@ var (
 	// freeUlimits are the ulimits that a deployer may set. It omits those that give a process priority over others.
 	freeUlimits = strings.Fields("as core cpu data fsize locks memlock msgqueue nofile nproc rss sigpending stack")
 	// freeTmpfsOption matches the tmpfs options that a deployer may set. It omits dev, which makes device files work.
-	freeTmpfsOption = regexp.MustCompile(
+	freeTmpfsOption = lazyregexp.New(
 		`^((no)?(exec|suid|atime|diratime|relatime|strictatime)|nodev|a?sync|size|[ug]id|nr_inodes|nr_blocks)$`)
 )
 

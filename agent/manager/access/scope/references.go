@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/sitespec"
@@ -102,9 +103,9 @@ func (r *references) has(kind state.Kind, name string) bool {
 }
 
 var (
-	placeholder = regexp.MustCompile(`(?s)\{\{.*?\}\}`)
+	placeholder = lazyregexp.New(`(?s)\{\{.*?\}\}`)
 	// fixedPlaceholder matches the placeholders whose values a deployer cannot choose.
-	fixedPlaceholder = regexp.MustCompile(`\{\{ *\.(Service\.(ID|Name)|Node\.(ID|Hostname)|Task\.(ID|Name|Slot)) *\}\}`)
+	fixedPlaceholder = lazyregexp.New(`\{\{ *\.(Service\.(ID|Name)|Node\.(ID|Hostname)|Task\.(ID|Name|Slot)) *\}\}`)
 )
 
 func isTemplate(text string) bool { return strings.Contains(text, "{{") }

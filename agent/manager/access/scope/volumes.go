@@ -2,7 +2,6 @@ package scope
 
 import (
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -141,7 +141,7 @@ func (c *Checker) linkedUses(s *swarm.ServiceSpec) (uses []use) {
 }
 
 // nodesName matches the names that nodes give to versions and forks of volumes, and to kept unnamed volumes.
-var nodesName = regexp.MustCompile(`\.(copy|fork|unnamed)-|-fork-[0-9]{8}`)
+var nodesName = lazyregexp.New(`\.(copy|fork|unnamed)-|-fork-[0-9]{8}`)
 
 // checkVolume returns why a stack cannot mount the volume of this name, or "".
 func (c *Checker) checkVolume(name, stack string) string {

@@ -2,10 +2,12 @@ package slim
 
 import "slices"
 
-// postponed has the beginnings of the import paths that a command initializes only when it needs them: gVisor's kernel
-// for the commands that run or examine a node (cmd/meshswarm/node.go), and the schemas of JSON Schema itself for those
-// that read a Compose file (cmd/compose). A test lists the other packages that import them.
+// postponed has the beginnings of the import paths that only some commands initialize: those that run or examine a node
+// (cmd/meshswarm/node.go), and those that read a Compose file (cmd/compose). A test lists the other packages that
+// import them.
 var postponed = []string{
+	"github.com/container-storage-interface/",
+	"github.com/russross/blackfriday/",
 	"github.com/santhosh-tekuri/jsonschema/",
 	"gvisor.dev/gvisor/pkg/ring0",
 	"gvisor.dev/gvisor/pkg/sentry/",

@@ -13,7 +13,9 @@ import (
 func TestImportersOfPostponedPackages(t *testing.T) {
 	checked := []string{
 		"github.com/compose-spec/compose-go/v2/schema", // cmd/compose resumes before it reads a file
-		module + "cmd/internal/doctor",                 // the main package resumes before the commands of a node
+		"github.com/cpuguy83/go-md2man/v2/md2man",      // only cli.App.ToMan uses it, which nothing calls
+		module + "agent/volume/csi",                    // the main package resumes before the commands of a node
+		module + "cmd/internal/doctor",
 		module + "cmd/meshswarm",
 		module + "engine",
 	}

@@ -31,6 +31,7 @@ var needs = []string{
 	module + "internal/fdpass",
 	module + "internal/jsonfile",
 	module + "internal/lag",
+	module + "internal/lazyregexp",
 	module + "netstack/sandbox",
 	module + "netstack/tasksocket",
 	module + "secrets/secretenv",
