@@ -118,6 +118,13 @@ func (cr *creator) mountVolume(ctx context.Context, c *ctr, m mount.Mount, p *co
 	}
 	p.Name, p.Driver = name, "local"
 	p.Source = v.dir
+	if v.Limited && !cr.runtimes.plain() { // only the shim sees its files, and checks the subpath
+		if o.Subpath != "" && !filepath.IsLocal(o.Subpath) {
+			return errdefs.InvalidParameter(fmt.Errorf("subpath %s leads out of volume %s", o.Subpath, name))
+		}
+		p.Source = filepath.Join(v.dir, o.Subpath)
+		return nil
+	}
 	if o.Subpath != "" {
 		root, err := os.OpenRoot(v.dir)
 		if err != nil {

@@ -133,7 +133,7 @@ func (l *launcher) writeBundle(c *ctr, s *shim.Spec) error {
 		s.Unit = fmt.Sprintf("meshswarm-%s-%s.scope", s.ID, newID()[:8]) // the last start's may still be there
 	}
 	o.Mounts = append(o.Mounts, containerMounts(c, s, runtime == nil)...)
-	if err := l.applyVolumeOptions(c, o.Mounts); err != nil {
+	if err := l.applyVolumeOptions(c, s, o.Mounts); err != nil {
 		return err
 	}
 	if runtime == nil {

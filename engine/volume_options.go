@@ -2,7 +2,6 @@ package engine
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -17,10 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/engine/archive"
+	"github.com/meshswarm/meshswarm/engine/shim"
 )
 
-// Without root, a file system can only be mounted inside a container. So a volume in memory is a directory, which
-// containers can share. One with a limit is instead a tmpfs in the one container that runs with it.
+// Without root, a file system can only be mounted in the namespaces of a container. So a volume in memory is a
+// directory. If it has a limit, the shims of its containers cover that directory with one tmpfs (shim.SharedTmpfs).
+
+// tmpfsUsersDir, beside the record of a volume with a limit, is its shim.SharedTmpfs.Users.
+const tmpfsUsersDir = "tmpfs"
 
 // memoryDir returns a directory in memory that belongs to an engine with this directory.
 func memoryDir(dir string) string {
@@ -38,16 +41,17 @@ type memoryOptions struct {
 	owner *owner
 	// flags apply to each mount of the volume.
 	flags []string
-	// limit is an option that only a tmpfs can apply, or "".
-	limit string
+	// limits are the options that only a tmpfs can apply.
+	limits []string
 }
 
 // parseVolumeOptions reads the options of Docker's driver "local". It refuses those that the engine cannot apply.
 func parseVolumeOptions(r volumeRecord) (memoryOptions, error) {
 	if len(r.Options) > 0 && !inMemory(r) {
-		return memoryOptions{}, errdefs.NotImplemented(errors.New("the built-in container engine mounts no file " +
-			"systems: of the options of volumes it has type=tmpfs only. Mount the file system yourself, and use a " +
-			"bind mount"))
+		names := strings.Join(slices.Sorted(maps.Keys(r.Options)), ", ") // the values may hold a password
+		return memoryOptions{}, errdefs.NotImplemented(fmt.Errorf("the built-in container engine mounts no file "+
+			"systems, so it applies a volume's options (%s) only with type=tmpfs. Mount the file system yourself, "+
+			"and use a bind mount", names))
 	}
 
 	var errs []error
@@ -62,7 +66,7 @@ func parseVolumeOptions(r volumeRecord) (memoryOptions, error) {
 		errs = append(errs, o.add(option))
 	}
 	if r.Options["type"] == "ramfs" { // the kernel has no limits for it
-		o.limit = ""
+		o.limits = nil
 	}
 	return o, cmp.Or(errs...)
 }
@@ -74,7 +78,7 @@ func (o *memoryOptions) add(option string) error {
 	case "ro", "noexec", "nosuid", "nodev":
 		o.flags = append(o.flags, name)
 	case "size", "nr_blocks", "nr_inodes":
-		o.limit = option
+		o.limits = append(o.limits, option)
 	case "mode":
 		mode, err := strconv.ParseUint(value, 8, 12)
 		if err != nil {
@@ -105,47 +109,74 @@ func errVolumeOption(name string) error {
 		"leave it out", name))
 }
 
-// memoryVolume returns the record and the options of the volume that a mount has, if that is in memory.
-func (v *volumes) memoryVolume(m container.MountPoint) (_ volumeRecord, _ memoryOptions, found bool) {
+// memoryVolume returns the record of the volume that a mount has, if that is in memory. It makes the volume's
+// directory again, which is gone after a restart of the machine.
+func (v *volumes) memoryVolume(m container.MountPoint) (_ volumeRecord, found bool, _ error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	x := v.all[m.Name]
 	if x == nil || !inMemory(x.volumeRecord) {
-		return volumeRecord{}, memoryOptions{}, false
+		return volumeRecord{}, false, nil
 	}
-	o, _ := parseVolumeOptions(x.volumeRecord) // a stored volume may have any
-	return x.volumeRecord, o, true
+	return x.volumeRecord, true, v.makeDir(x)
 }
 
-// applyVolumeOptions changes the mounts of a container's volumes in memory, as their options demand.
-func (l *launcher) applyVolumeOptions(c *ctr, mounts []specs.Mount) error {
+// applyVolumeOptions changes the mounts of a container's volumes in memory, as their options demand. It adds the file
+// systems that the shim mounts to s.
+func (l *launcher) applyVolumeOptions(c *ctr, s *shim.Spec, mounts []specs.Mount) error {
 	for _, m := range c.Mounts {
-		r, o, found := l.volumes.memoryVolume(m)
+		r, found, err := l.volumes.memoryVolume(m)
+		if err != nil {
+			return err
+		}
 		i := slices.IndexFunc(mounts, func(o specs.Mount) bool { return o.Destination == m.Destination })
 		if !found || i < 0 {
 			continue
 		}
 
-		if !r.Private {
-			mounts[i].Options = append(mounts[i].Options, o.flags...)
-			if err := l.giveDir(l.volumes.dataDir(r), o.owner); err != nil {
-				return fmt.Errorf("give volume %s to its owner: %w", r.Name, err)
+		if r.Limited && l.runtimes.plain() {
+			mounts[i], err = l.privateTmpfs(c, m, r)
+			if err != nil {
+				return err
 			}
 			continue
 		}
 
-		if other := l.table.runningWith(r.Name, c); other != "" {
-			return errdefs.Conflict(fmt.Errorf("container %s is using volume %s, which the built-in container engine "+
-				"cannot share because of its option %s: create the volume without it", other, r.Name, o.limit))
+		o, _ := parseVolumeOptions(r) // a stored volume may have any
+		dir := l.volumes.dataDir(r)
+		mounts[i].Options = append(mounts[i].Options, o.flags...)
+		if err := l.giveDir(dir, o.owner); err != nil {
+			return fmt.Errorf("give volume %s to its owner: %w", r.Name, err)
 		}
-		options := strings.FieldsFunc(r.Options["o"], func(r rune) bool { return r == ',' })
-		if !m.RW {
-			options = append(options, "ro")
+
+		tmpfs := shim.SharedTmpfs{
+			Dir:    dir,
+			Limits: strings.Join(o.limits, ","),
+			Users:  filepath.Join(l.volumes.dir, r.Name, tmpfsUsersDir),
 		}
-		mounts[i] = specs.Mount{Destination: m.Destination, Type: "tmpfs", Source: "tmpfs",
-			Options: append([]string{"nodev", "mode=1777"}, options...)}
+		if r.Limited && !slices.Contains(s.SharedTmpfs, tmpfs) { // a volume can be mounted twice
+			s.SharedTmpfs = append(s.SharedTmpfs, tmpfs)
+		}
 	}
 	return nil
+}
+
+// privateTmpfs returns the mount of a volume with a limit where there are no namespaces. Only gVisor can then make a
+// tmpfs, inside one container.
+func (l *launcher) privateTmpfs(c *ctr, m container.MountPoint, r volumeRecord) (specs.Mount, error) {
+	if other := l.table.runningWith(r.Name, c); other != "" {
+		return specs.Mount{}, errdefs.Conflict(fmt.Errorf("container %s is using volume %s, and with %s containers "+
+			"cannot share a tmpfs that has a limit: create the volume without its size, or %s",
+			other, r.Name, l.runtimes.configured, useNamespaces))
+	}
+
+	options := []string{"nodev", "mode=1777"}
+	options = append(options, strings.FieldsFunc(r.Options["o"], func(r rune) bool { return r == ',' })...)
+	if !m.RW {
+		options = append(options, "ro")
+	}
+	return specs.Mount{Destination: m.Destination, Type: "tmpfs", Source: "tmpfs", Options: options}, nil
 }
 
 // giveDir changes the owner that containers see for a directory, unless to is nil.

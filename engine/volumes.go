@@ -58,8 +58,9 @@ type volumeRecord struct {
 	Labels    map[string]string `json:"labels,omitempty"`
 	Options   map[string]string `json:"options,omitempty"`
 	Anonymous bool              `json:"anonymous,omitempty"`
-	// Private: it is a tmpfs with a limit, which only one container at a time can have.
-	Private bool `json:"private,omitempty"`
+	// Limited: it is a tmpfs with a limit, which exists only while a container runs. A volume that 0.6 has created is a
+	// directory whatever its options are, because running containers may have that.
+	Limited bool `json:"limited,omitempty"`
 	// Filled is in stored records of 0.3 or earlier, if the volume had a container. Its services may rely on its owner
 	// and mode, so an empty directory of an image does not change those.
 	Filled bool `json:"filled,omitempty"`
@@ -99,7 +100,7 @@ func (v *volumes) createLocked(r volumeRecord, driver string) (*vol, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Private = options.limit != ""
+	r.Limited = len(options.limits) > 0
 	x := &vol{volumeRecord: r, dir: v.dataDir(r)}
 	x.Created, x.RealOwners = time.Now().UTC(), v.realOwners
 	if err := os.MkdirAll(filepath.Join(v.dir, r.Name), 0o711); err != nil {

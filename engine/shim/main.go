@@ -102,6 +102,7 @@ type shim struct {
 	supervisor *supervisor.Supervisor
 	ipc        *os.File // the IPC namespace, if the shim has made it
 	mounts     []string // what the shim has mounted for the container, in that order
+	shared     sync.Map // has the Dir of each SharedTmpfs once it is mounted
 
 	terminal  *os.File // of a container with a TTY
 	input     io.WriteCloser

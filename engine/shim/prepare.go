@@ -42,6 +42,11 @@ func (s *shim) prepare() error {
 	if err := setSysctls(s.spec.Sysctls); err != nil {
 		return err
 	}
+	for _, v := range s.spec.SharedTmpfs {
+		if err := s.mountShared(v); err != nil {
+			return fmt.Errorf("mount the tmpfs of volume %s (%s): %w", filepath.Base(v.Dir), v.Limits, err)
+		}
+	}
 	for _, p := range s.spec.Subpaths {
 		if s.spec.Plain != nil { // its runtime opens them
 			break

@@ -68,8 +68,9 @@ type Spec struct {
 	// Build: the container is part of a build. It has a low priority, its files need not reach the disk, and it is
 	// killed when the engine stops following it.
 	Build bool `json:"build,omitempty"`
-	// Subpaths are mounted before the start.
-	Subpaths []Subpath `json:"subpaths,omitempty"`
+	// SharedTmpfs and then Subpaths are mounted before the start.
+	SharedTmpfs []SharedTmpfs `json:"shared_tmpfs,omitempty"`
+	Subpaths    []Subpath     `json:"subpaths,omitempty"`
 	// Network: the shim has a new network namespace.
 	Network bool `json:"network,omitempty"`
 	// StopSignal is sent to the container when the shim gets SIGTERM, and SIGKILL after StopTime, unless that is
@@ -191,7 +192,7 @@ func ReadExit(dir string) (e Exit, err error) {
 // request is the first message of a connection. Descriptors come with it.
 type request struct {
 	Do string `json:"do"`
-	// Dir is the directory of the container to spawn.
+	// Dir is the directory of the container to spawn, or SharedTmpfs.Dir.
 	Dir string `json:"dir,omitempty"`
 	// Args are arguments of the runtime, before the container's ID; After come behind it.
 	Args  []string `json:"args,omitempty"`
@@ -226,6 +227,7 @@ const (
 	doResize  = "resize"  // sets the size of the container's terminal
 	doMemory  = "memory"  // kills the container because of its memory
 	doYield   = "yield"   // passes a sandbox to the caller, which is the shim of its task
+	doTmpfs   = "tmpfs"   // passes a volume's tmpfs to the caller, which is the shim of another container
 )
 
 // reply is an answer; some requests have several.

@@ -54,6 +54,8 @@ func (s *shim) answer(c *net.UnixConn) {
 		err = s.signal(syscall.Signal(r.Signal))
 	case doMemory:
 		s.kill(outOfMemory(r.Reason))
+	case doTmpfs:
+		err = s.lendTmpfs(c, r.Dir)
 	case doRuntime:
 		out, code, rerr := s.runtime(r.Args, r.After)
 		_ = enc.Encode(reply{Output: out, Code: code, Error: text(rerr)})

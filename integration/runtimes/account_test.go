@@ -62,14 +62,17 @@ func checkMemoryVolumes(t *testing.T, n node) {
 		}
 	}
 
-	first, err := run("small", "--detach", "sleep 999")
+	first, err := run("small", "--detach", "echo shared >/v/note; sleep 999")
 	if err != nil {
 		t.Fatal(first, err)
 	}
 	defer n.docker(t, "rm", "--force", strings.TrimSpace(first))
-	if out, err := run("small", "--rm", "true"); err == nil || !strings.Contains(out, "size=1m") {
-		t.Errorf("a second container must be refused: %s, %v", out, err)
-	}
+	lab.Eventually(t, time.Minute, "a second container to read the file of the first", func() error {
+		if out, err := run("small", "--rm", "cat /v/note"); strings.TrimSpace(out) != "shared" {
+			return fmt.Errorf("%w: %s", lab.ErrOr(err), out)
+		}
+		return nil
+	})
 }
 
 // checkReturn stops the node and starts it again. Only the containers with a restart policy return.

@@ -134,6 +134,13 @@ func others(args []string) (bool, error) {
 		return others([]string{"touch", "/proc/self/exe"})
 	case "link": // TARGET NAME, in place of what is there
 		return true, errors.Join(os.RemoveAll(args[2]), os.Symlink(args[1], args[2]))
+	case "grow": // FILE, by up to 10 MiB: prints how many bytes fit
+		_ = os.WriteFile(args[1], make([]byte, 10<<20), 0o600)
+		info, err := os.Stat(args[1])
+		if err == nil {
+			fmt.Println(info.Size())
+		}
+		return true, err
 	case "mkdir": // NAME
 		return true, os.Mkdir(args[1], 0o755)
 	case "touch": // FILE: changes nothing, and says whether it could
