@@ -15,6 +15,7 @@ import (
 	"github.com/containerd/platforms"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/volume/mounts"
 	"github.com/moby/sys/signal"
@@ -149,8 +150,8 @@ func checkRestart(p container.RestartPolicy, autoRemove bool) error {
 	return container.ValidateRestartPolicy(p)
 }
 
-// checkBody checks what a request has beside the configuration of a container: networks, a platform, or the options of
-// an exec. A body that cannot be read is left to the route's handler.
+// checkBody checks what a request has beside the configuration of a container: networks, a platform, the options of an
+// exec, or those of a volume. A body that cannot be read is left to the route's handler.
 func checkBody(path string, r *http.Request, store *imageStore) error {
 	peek := func(v any) bool {
 		var seen bytes.Buffer
@@ -161,6 +162,10 @@ func checkBody(path string, r *http.Request, store *imageStore) error {
 	var exec container.ExecOptions
 	if strings.HasSuffix(path, "/exec") && peek(&exec) {
 		return checkFields(exec)
+	}
+	var newVolume volume.CreateOptions
+	if path == "/volumes/create" && peek(&newVolume) && newVolume.ClusterVolumeSpec != nil {
+		return refuse("cluster volumes (ClusterVolumeSpec)", "send the request to a manager's socket")
 	}
 	var req container.CreateRequest
 	if path != "/containers/create" || !peek(&req) || req.Config == nil {

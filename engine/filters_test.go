@@ -32,6 +32,11 @@ func serve(t *testing.T) served {
 
 // ask sends a request, "METHOD PATH", with filters like "label=a".
 func (s served) ask(request, body string, filter ...string) (int, string) {
+	return s.askIn("1.47", request, body, filter...)
+}
+
+// askIn is ask in a version of the API.
+func (s served) askIn(version, request, body string, filter ...string) (int, string) {
 	method, path, _ := strings.Cut(request, " ")
 	f := filters.NewArgs()
 	for _, one := range filter {
@@ -41,7 +46,7 @@ func (s served) ask(request, body string, filter ...string) (int, string) {
 	if text, _ := filters.ToJSON(f); text != "" {
 		path += map[bool]string{true: "&", false: "?"}[strings.Contains(path, "?")] + "filters=" + url.QueryEscape(text)
 	}
-	req, w := httptest.NewRequest(method, "/v1.47"+path, strings.NewReader(body)), httptest.NewRecorder()
+	req, w := httptest.NewRequest(method, "/v"+version+path, strings.NewReader(body)), httptest.NewRecorder()
 	req.Header.Set("Content-Type", "application/json")
 	s.handler().ServeHTTP(w, req)
 	out, _ := io.ReadAll(w.Body)
