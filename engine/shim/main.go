@@ -119,6 +119,8 @@ type shim struct {
 	// reported to the engine yet.
 	ranOut atomic.Bool
 	ooms   chan struct{}
+	// kernelKills explains a SIGKILL that nobody has asked for.
+	kernelKills kernelKills
 	// killed is how the container has ended, if the shim has killed it because of a limit.
 	killed atomic.Pointer[Exit]
 	ended  chan struct{} // closed when it has ended
@@ -165,6 +167,7 @@ func (s *shim) runContainer() Exit {
 		return Exit{Code: 126, Error: err.Error()}
 	}
 	s.out.awaitClients()
+	s.kernelKills.begin(os.DirFS("/"))
 	p, err := s.start(cmd, launch)
 	finish.started()
 	if err != nil {
@@ -219,6 +222,9 @@ func (s *shim) outcome(p *process) Exit {
 	}
 	if e.Code != 0 {
 		e.Error = cmp.Or(s.sentryFailure(), e.Error)
+	}
+	if !e.OOM && e.Error == "" {
+		e.Error = s.kernelKills.explain(os.DirFS("/"), e.Code)
 	}
 	return e
 }

@@ -141,6 +141,8 @@ func (s *shim) answerWait(c *net.UnixConn, enc *json.Encoder) {
 
 // signal sends a signal to the container's first process.
 func (s *shim) signal(sig syscall.Signal) error {
+	s.kernelKills.noteSignal(sig)
+
 	select {
 	case <-s.ended:
 		return nil
