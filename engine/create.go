@@ -63,6 +63,9 @@ func (cr *creator) ContainerCreate(
 		return out, err
 	}
 	warnings := append(logWarnings(host.LogConfig), cr.runtimes.lowerUlimits(c)...)
+	if _, err := c.logAttrs(); err != nil { // not refused, because services that 0.6 has accepted must keep starting
+		warnings = append(warnings, err.Error())
+	}
 	if err := c.makeDir(); err != nil {
 		return out, err
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/docker/docker/api/types/backend"
 	"github.com/docker/docker/api/types/container"
@@ -38,11 +39,15 @@ func (con *console) ContainerLogs(
 		defer con.table.mu.Unlock()
 		return c.hasEndedLocked()
 	}
+	var details []backend.LogAttr
+	if o.Details {
+		details = c.logDetails()
+	}
 	out := make(chan *backend.LogMessage, 64)
 	go func() {
 		defer close(out)
 		err := shimlog.Read(ctx, c.dir, q, ended, func(l shim.Entry) bool {
-			m := &backend.LogMessage{Line: []byte(l.Log), Source: l.Stream, Timestamp: l.Time}
+			m := &backend.LogMessage{Line: []byte(l.Log), Source: l.Stream, Timestamp: l.Time, Attrs: details}
 			select {
 			case out <- m:
 				return true
@@ -82,16 +87,18 @@ func checkLog(c container.LogConfig) error {
 		return err
 	}
 	for _, key := range slices.Sorted(maps.Keys(c.Config)) {
-		if key != "max-size" && key != "max-file" && !slices.Contains(idleLogOptions, key) {
-			return refuse("log option "+key, "leave it out; there are max-size and max-file")
+		if !slices.Contains(logOptions, key) && !slices.Contains(idleLogOptions, key) {
+			return refuse("log option "+key, "leave it out; there are "+strings.Join(logOptions, ", "))
 		}
 	}
 	return nil
 }
 
-// idleLogOptions change only how Docker stores lines, not what a container does. Many Compose files have them.
-var idleLogOptions = []string{"compress", "env", "env-regex", "labels", "labels-regex", "max-buffer-size", "mode",
-	"tag"}
+// logOptions are the options that the engine applies.
+var logOptions = []string{"max-size", "max-file", "tag", "labels", "labels-regex", "env", "env-regex"}
+
+// idleLogOptions change only how Docker stores lines, not what a reader gets. Many Compose files have them.
+var idleLogOptions = []string{"compress", "max-buffer-size", "mode"}
 
 // logWarnings names the options that have no effect.
 func logWarnings(c container.LogConfig) []string {

@@ -47,6 +47,7 @@ func (l *launcher) shimSpec(c *ctr) (s shim.Spec, err error) {
 	l.table.mu.Lock()
 	s.Clients = c.clients
 	l.table.mu.Unlock()
+	s.LogAttrs, _ = l.table.current(c).logAttrs() // its creation has warned
 	if s.LogSize, s.LogFiles, err = logLimits(c.HostConfig.LogConfig); err != nil {
 		return s, err
 	}

@@ -115,6 +115,16 @@ func (p Placeholders) ExpandContent(text string, f Files, limit int) (string, er
 	return execute(text, p, template.FuncMap{"secret": f.Secret, "config": f.Config, "env": f.Env}, limit)
 }
 
+// ExpandLogTag runs the template of the log option tag. It has Docker's functions that keep a text short.
+func ExpandLogTag(text string, fields any) (string, error) {
+	const maxTag = 4 << 10
+	return execute(text, fields, template.FuncMap{
+		"lower":    strings.ToLower,
+		"upper":    strings.ToUpper,
+		"truncate": func(s string, length int) string { return s[:max(0, min(length, len(s)))] },
+	}, maxTag)
+}
+
 // CheckContent returns an error unless the text of a secret or config is a valid template.
 func CheckContent(text string) error {
 	none := func(string) (string, error) { return "", nil }

@@ -12,6 +12,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, specFile, goldentest.JSON[Spec]())
 	goldentest.Check(t, exitFile, goldentest.JSON[Exit]())
 	goldentest.Check(t, "log-entry", goldentest.JSON[Entry]())
+	goldentest.Check(t, "log-entry-with-attrs", goldentest.JSON[entryWithAttrs]())
 	goldentest.Check(t, "request", goldentest.JSON[request]())
 	goldentest.Check(t, "reply", goldentest.JSON[reply]())
 	goldentest.Check(t, "yielded", goldentest.JSON[yielded]())

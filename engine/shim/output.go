@@ -32,11 +32,18 @@ type Entry struct {
 	Time   time.Time `json:"time"`
 }
 
+// entryWithAttrs is what is written. The attributes are the same in each line, so the engine does not read them.
+type entryWithAttrs struct {
+	Entry
+	Attrs map[string]string `json:"attrs,omitempty"`
+}
+
 // output takes what a container writes: into the log, and to those that are attached.
 type output struct {
 	path  string
 	size  int64 // limits; zero: none
 	files int
+	attrs map[string]string
 
 	mu       sync.Mutex
 	log      *os.File
@@ -63,7 +70,7 @@ func openOutput(path string, s Spec) (*output, error) {
 		return nil, err
 	}
 	return &output{
-		path: path, size: s.LogSize, files: max(s.LogFiles, 1), log: f, written: info.Size(),
+		path: path, size: s.LogSize, files: max(s.LogFiles, 1), log: f, written: info.Size(), attrs: s.LogAttrs,
 		pending: map[string][]byte{}, attached: map[*client]bool{}, arrivals: make(chan struct{}, s.Clients),
 	}, nil
 }
@@ -118,7 +125,7 @@ func (o *output) entryLocked(stream string, line []byte) {
 	if o.size == NoLog {
 		return
 	}
-	data, err := json.Marshal(Entry{Log: string(line), Stream: stream, Time: time.Now().UTC()})
+	data, err := json.Marshal(entryWithAttrs{Entry{Log: string(line), Stream: stream, Time: time.Now().UTC()}, o.attrs})
 	if err != nil {
 		return
 	}

@@ -114,3 +114,19 @@ func TestAttached(t *testing.T) {
 		t.Error("the client is still connected after the end")
 	}
 }
+
+// Programs that collect the files find a line's attributes where Docker has them.
+func TestOutputAttrs(t *testing.T) {
+	path := filepath.Join(t.TempDir(), LogFile)
+	o, err := openOutput(path, Spec{LogAttrs: map[string]string{"tag": "web"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.write("stdout", []byte("line\n"))
+	o.close()
+
+	data, err := os.ReadFile(path)
+	if want := `,"attrs":{"tag":"web"}}`; err != nil || !strings.Contains(string(data), want) {
+		t.Errorf("the log is %s, %v; want %s in it", data, err, want)
+	}
+}

@@ -113,6 +113,8 @@ type Spec struct {
 	// LogSize and LogFiles limit the log, in bytes for each file and in files; zero: no limit.
 	LogSize  int64 `json:"log_size,omitempty"`
 	LogFiles int   `json:"log_files,omitempty"`
+	// LogAttrs are added to each line of the log, for programs that collect its files.
+	LogAttrs map[string]string `json:"log_attrs,omitempty"`
 }
 
 // Range is what a container gets beyond the account's range of IDs.

@@ -47,11 +47,22 @@ func parseUsualEntry(line []byte) (e shim.Entry, ok bool) {
 		stamp, ok = bytes.CutPrefix(rest[i:], []byte(`","stream":"stderr","time":"`))
 		e.Stream = "stderr"
 	}
-	stamp, isWhole := bytes.CutSuffix(stamp, []byte("\"}\n"))
-	if !ok || !isWhole || !utf8.Valid(text) {
+	stamp, end, _ := bytes.Cut(stamp, []byte(`"`))
+	if !ok || !isUsualEnd(end) || !utf8.Valid(text) {
 		return e, false
 	}
 	e.Log = string(text)
 	err := e.Time.UnmarshalText(stamp)
 	return e, err == nil
+}
+
+// isUsualEnd reports whether nothing follows a line's time but its attributes, if it has any.
+func isUsualEnd(end []byte) bool {
+	end, isClosed := bytes.CutSuffix(end, []byte("}\n"))
+	if len(end) == 0 {
+		return isClosed
+	}
+
+	attrs, hasAttrs := bytes.CutPrefix(end, []byte(`,"attrs":`))
+	return isClosed && hasAttrs && json.Valid(attrs)
 }

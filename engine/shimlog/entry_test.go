@@ -23,6 +23,15 @@ func FuzzParseEntry(f *testing.F) {
 		f.Add(append(line[:12:12], line...)) // after a full disk
 	}
 	f.Add([]byte(`{"log":"\`))
+
+	const start = `{"log":"a","stream":"stdout","time":"2026-01-02T03:04:05Z","attrs":`
+	for end, want := range map[string]bool{`{"tag":"web"}}`: true, `{"tag":}`: false, `{},"log":"b"}`: false} {
+		line := []byte(start + end + "\n")
+		if _, isUsual := parseUsualEntry(line); isUsual != want {
+			f.Errorf("the shortcut takes %s: %v", line, isUsual)
+		}
+		f.Add(line)
+	}
 	f.Fuzz(func(t *testing.T, line []byte) {
 		var want shim.Entry
 		err := json.Unmarshal(line, &want)
