@@ -36,7 +36,7 @@ func TestSecrets(t *testing.T) {
 	}
 	_, err = c.SecretCreate(ctx, secretSpec("DB.password", "x"))
 	wantError(t, err, cerrdefs.IsConflict, "already exists")
-	for _, name := range []string{made.ID, "db.password", made.ID[:20]} {
+	for _, name := range []string{made.ID, "db.password", "DB.Password", made.ID[:20]} {
 		s, raw, err := c.SecretInspectWithRaw(ctx, name)
 		if err != nil || s.ID != made.ID || s.Spec.Data != nil || s.Spec.Labels == nil ||
 			bytes.Contains(raw, []byte("eHh4")) {
@@ -88,7 +88,7 @@ func TestConfigs(t *testing.T) {
 	}
 	_, err = c.ConfigCreate(ctx, configSpec("nginx.conf", "x"))
 	wantError(t, err, cerrdefs.IsConflict, "already exists")
-	o, _, err := c.ConfigInspectWithRaw(ctx, "nginx.conf")
+	o, _, err := c.ConfigInspectWithRaw(ctx, "NGINX.conf")
 	if err != nil || len(o.Spec.Data) != state.MaxConfig-1 {
 		t.Errorf("%d bytes, %v", len(o.Spec.Data), err)
 	}

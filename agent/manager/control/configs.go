@@ -21,7 +21,7 @@ func findConfig(v state.View, term string) (*state.Config, error) {
 	if c := v.Config(term); c != nil {
 		return c, nil
 	}
-	if c := v.ConfigByName(term); c != nil && c.Spec.Name == term {
+	if c := v.ConfigByName(term); c != nil { // in any case, as in Docker
 		return c, nil
 	}
 	return unique("config", term, byPrefix(v, state.KindConfig, term, all[*state.Config]))

@@ -28,7 +28,7 @@ func findSecret(v state.View, term string) (*state.Secret, error) {
 	if s := v.Secret(term); s != nil {
 		return s, nil
 	}
-	if s := v.SecretByName(term); s != nil && s.Spec.Name == term {
+	if s := v.SecretByName(term); s != nil { // in any case, as in Docker
 		return s, nil
 	}
 	return unique("secret", term, byPrefix(v, state.KindSecret, term, all[*state.Secret]))
