@@ -19,7 +19,6 @@ import (
 	"net/url"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -29,6 +28,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
+	"github.com/meshswarm/meshswarm/internal/retryafter"
 )
 
 // bucket is the backend for S3. It uses five kinds of request.
@@ -237,10 +237,9 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http
 	answer := buffer.Bytes()
 
 	if resp.StatusCode/100 != 2 {
-		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // most answers have none
 		refusal := &s3Error{
 			status: resp.StatusCode, region: resp.Header.Get("X-Amz-Bucket-Region"),
-			location: resp.Header.Get("Location"), retryAfter: time.Duration(seconds) * time.Second,
+			location: resp.Header.Get("Location"), retryAfter: retryafter.Pause(resp.Header, time.Now()),
 		}
 		xml.Unmarshal(answer, refusal) // without it the status has to do
 		return nil, refusal
