@@ -20,6 +20,7 @@ import (
 func joiningNode(t *testing.T, dir string, f *fakeAttacher) *client.Client {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.41") })
+	mux.HandleFunc("GET /v1.41/events", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /v1.41/containers/{id}/json", func(w http.ResponseWriter, r *http.Request) {
 		id := r.PathValue("id")
 		_ = json.NewEncoder(w).Encode(map[string]any{

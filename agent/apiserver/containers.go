@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/go-connections/nat"
 
@@ -41,6 +42,8 @@ type containerServer struct {
 	backend *control.Backend
 	engine  *engine
 	log     *slog.Logger
+	// publish sends an event to the node's clients.
+	publish func(events.Message)
 
 	connections *connections
 	exposed     exposedPorts

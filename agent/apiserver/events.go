@@ -52,7 +52,7 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 		copyResponse(w, resp)
 		return nil
 	}
-	connections, err := s.containers.connectionEvents(ctx, version, r.Form, f)
+	connections, err := s.containers.connectionEvents(ctx, version, r.Form, f, past)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
@@ -18,9 +19,10 @@ import (
 
 // connectionEvents subscribes to the events connect and disconnect of the swarm's networks. The engine does not know
 // these networks, so the events follow from the starts and ends of containers. form and f are those of the client's
-// request. The caller must call follow, which returns when ctx or the engine ends the stream.
+// request, and past are the node's recent events. The caller must call follow, which returns when ctx or the engine
+// ends the stream.
 func (s *containerServer) connectionEvents(
-	ctx context.Context, version string, form url.Values, f filters.Args,
+	ctx context.Context, version string, form url.Values, f filters.Args, past []events.Message,
 ) (follow func(send func(events.Message)), _ error) {
 	wantsAction := f.ExactMatch("event", string(events.ActionConnect)) ||
 		f.ExactMatch("event", string(events.ActionDisconnect))
@@ -28,8 +30,9 @@ func (s *containerServer) connectionEvents(
 		return func(func(events.Message)) {}, nil
 	}
 
+	// Podman's filter knows the event die as died.
 	query := maps.Clone(form)
-	query.Set("filters", `{"type":{"container":true},"event":{"start":true,"die":true}}`)
+	query.Set("filters", `{"type":{"container":true},"event":{"start":true,"die":true,"died":true}}`)
 	resp, err := s.engine.do(ctx, http.MethodGet, "/v"+version+"/events", query, nil)
 	if err != nil {
 		return nil, err
@@ -42,7 +45,7 @@ func (s *containerServer) connectionEvents(
 			if in.Decode(&e) != nil {
 				return
 			}
-			for _, connection := range s.containerView().connectionEvents(e) {
+			for _, connection := range s.containerView().connectionEvents(e, past) {
 				send(connection)
 			}
 		}
@@ -50,7 +53,7 @@ func (s *containerServer) connectionEvents(
 }
 
 // connectionEvents returns the events of the swarm's networks that the start or the end of a container stands for.
-func (v *containerView) connectionEvents(e events.Message) (all []events.Message) {
+func (v *containerView) connectionEvents(e events.Message, past []events.Message) (all []events.Message) {
 	action := map[events.Action]events.Action{
 		events.ActionStart: events.ActionConnect, events.ActionDie: events.ActionDisconnect,
 	}[e.Action]
@@ -70,16 +73,45 @@ func (v *containerView) connectionEvents(e events.Message) (all []events.Message
 			delete(c.networks, n.Name)
 		}
 	}
+
+	// The event may be an old one, so undo what `network connect` and `network disconnect` have changed since.
+	for _, later := range slices.Backward(past) {
+		about := later.Actor.Attributes
+		if later.TimeNano < e.TimeNano || about["container"] != id {
+			continue
+		}
+		if later.Action == events.ActionConnect {
+			delete(c.networks, about["name"])
+		} else {
+			c.networks[about["name"]] = &network.EndpointSettings{NetworkID: later.Actor.ID}
+		}
+	}
+
 	for _, name := range slices.Sorted(maps.Keys(c.networks)) {
-		all = append(all, events.Message{
-			Type: events.NetworkEventType, Action: action, Scope: "local", Time: e.Time, TimeNano: e.TimeNano,
-			Actor: events.Actor{
-				ID:         c.networks[name].NetworkID,
-				Attributes: map[string]string{"container": id, "name": name, "type": "overlay"},
-			},
-		})
+		n := state.AttachedNetwork{ID: c.networks[name].NetworkID, Name: name}
+		all = append(all, connectionEvent(action, n, id, time.Unix(0, e.TimeNano)))
 	}
 	return all
+}
+
+// publishChange sends the event for a running container that has joined a network of the swarm, or has left it.
+func (s *containerServer) publishChange(container string, n state.AttachedNetwork, left bool) {
+	action := events.ActionConnect
+	if left {
+		action = events.ActionDisconnect
+	}
+	s.publish(connectionEvent(action, n, container, time.Now()))
+}
+
+// connectionEvent returns the event connect or disconnect of a container in a network of the swarm.
+func connectionEvent(action events.Action, n state.AttachedNetwork, container string, at time.Time) events.Message {
+	return events.Message{
+		Type: events.NetworkEventType, Action: action, Scope: "local", Time: at.Unix(), TimeNano: at.UnixNano(),
+		Actor: events.Actor{
+			ID:         n.ID,
+			Attributes: map[string]string{"container": container, "name": n.Name, "type": "overlay"},
+		},
+	}
 }
 
 // ofSandbox reports whether an event of the engine is about a sandbox.

@@ -112,6 +112,7 @@ func (s *containerServer) connectNetwork(
 		if err := s.changeRunning(ctx, c.request(t.ID, t.Name, t.State.StartedAt), n, leaves); err != nil {
 			return err
 		}
+		s.publishChange(cmp.Or(c.FirstID, t.ID), n, leaves)
 	}
 	return s.connections.storeConnection(t.ID, c, s.engine.containerGone(ctx))
 }

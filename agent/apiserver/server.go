@@ -222,6 +222,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.leader = &forwarder{node: cfg.Node, backend: s.backend, member: cfg.Member, metrics: m, log: log,
 		wait: leaderWait}
+	s.eventBuffer = swarmevents.NewBuffer(s.managerStore, cfg.Now())
 	s.containers = &containerServer{
 		node:          cfg.Node,
 		member:        cfg.Member,
@@ -229,6 +230,7 @@ func New(cfg Config) (*Server, error) {
 		backend:       s.backend,
 		engine:        s.engine,
 		log:           log,
+		publish:       s.eventBuffer.Publish,
 		connections:   &connections{dir: cfg.DataDir, log: log, changing: make(chan struct{}, 1)},
 		restartsUntil: time.Now().Add(restartsTimeout),
 	}
@@ -237,7 +239,6 @@ func New(cfg Config) (*Server, error) {
 	if s.audit.Dir != "" {
 		control.AuditDeploys(s.backend, s.appendAudit)
 	}
-	s.eventBuffer = swarmevents.NewBuffer(s.managerStore, cfg.Now())
 	s.nodeHandlers = s.allNodeHandlers()
 	s.routes = append(s.dockerRoutes(), s.ownRoutes()...)
 	s.deployerRoutes = s.allDeployerRoutes()

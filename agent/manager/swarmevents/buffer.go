@@ -208,7 +208,7 @@ func (b *Buffer) publishCommit(c state.Commit) {
 func (b *Buffer) publishChange(c state.Change, at time.Time) {
 	if e, ok := swarmEvent(c); ok {
 		e.Scope, e.Time, e.TimeNano = "swarm", at.Unix(), at.UnixNano()
-		b.publish(e)
+		b.Publish(e)
 	}
 }
 
@@ -224,7 +224,8 @@ func (b *Buffer) advance(index uint64, until time.Time) {
 	b.progress = make(chan struct{})
 }
 
-func (b *Buffer) publish(e events.Message) {
+// Publish adds an event. It is also for those of the node itself, which no store has.
+func (b *Buffer) Publish(e events.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.past) == maxEvents {
