@@ -26,12 +26,14 @@ const optionUlimits = "its ulimits"
 
 // IsDispensable reports whether a service is accepted, with a warning, even if all its nodes ignore this option of
 // EffectiveSpec.
-func IsDispensable(option string) bool { return IsSwapOption(option) || option == optionUlimits }
+func IsDispensable(option string) bool {
+	return IsSwapOption(option) || option == optionUlimits || IsLogDetail(option)
+}
 
 // EffectiveSpec returns a revision's spec without the options that a node's built-in engine refuses, but accepted in
 // 0.2, and their sorted names. Nodes run this spec, so that stored services keep starting. Managers refuse to add such
-// options to a service. Swap settings and ulimits that the node's engine cannot apply are left out, too, whichever
-// engine it is. The argument is not modified.
+// options to a service. Swap settings, ulimits and details of logs that the node's engine cannot apply are left out,
+// too, whichever engine it is. The argument is not modified.
 func EffectiveSpec(spec swarm.TaskSpec, d *swarm.NodeDescription) (_ swarm.TaskSpec, ignored []string) {
 	spec, ignored = withoutSwap(spec, d)
 	if c := spec.ContainerSpec; c != nil && len(c.Ulimits) > 0 && !CanLimit(d, LimitUlimits) {
@@ -39,6 +41,9 @@ func EffectiveSpec(spec swarm.TaskSpec, d *swarm.NodeDescription) (_ swarm.TaskS
 		spec.ContainerSpec.Ulimits = nil
 		ignored = append(ignored, optionUlimits)
 	}
+	driver, details := withoutLogDetails(spec.LogDriver, d)
+	spec.LogDriver = driver
+	ignored = append(ignored, details...)
 	if spec.ContainerSpec == nil || RuntimeOf(d).Name == "" {
 		return spec, ignored
 	}

@@ -86,5 +86,9 @@ func ExplainIgnored(options []string) (engine, remedy string) {
 		return "the engine", "remove that from the service (memswap_limit, mem_swappiness, or the labels " +
 			"meshswarm.memory.*), or place the service on nodes without swap space"
 	}
+	if slices.ContainsFunc(options, IsLogDetail) {
+		return "the engine", "Podman adds no details to the lines of a log: remove that from the service, or place " +
+			"the service on nodes with another engine"
+	}
 	return "the built-in engine", "remove that from the service, or place the service on nodes with Docker"
 }

@@ -11,9 +11,6 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// detailOptions are the options of log drivers that add details to each line.
-var detailOptions = []string{"env", "env-regex", "labels", "labels-regex", "tag"}
-
 // hasDetails reports whether the lines of a task have details.
 func hasDetails(v state.View, t *state.Task) bool {
 	driver := t.LogDriver
@@ -21,7 +18,7 @@ func hasDetails(v state.View, t *state.Task) bool {
 		driver = r.Spec.LogDriver
 	}
 	return driver != nil &&
-		slices.ContainsFunc(detailOptions, func(o string) bool { return driver.Options[o] != "" })
+		slices.ContainsFunc(state.LogDetailOptions, func(o string) bool { return driver.Options[o] != "" })
 }
 
 // cutDetails separates the details that an engine puts in front of a line: key=value,key=value and a space.

@@ -137,7 +137,7 @@ func (ec *engineClient) gaps(info Engine) (gaps []state.MissingOption) {
 
 // missingOptions returns the entries for the node's description that say which options its engine lacks.
 func (ec *engineClient) missingOptions(info Engine) []swarm.PluginDescription {
-	out := missingUlimits(info)
+	out := podmanGaps(info)
 	for _, gap := range ec.gaps(info) {
 		out = append(out, gap.Entry())
 	}

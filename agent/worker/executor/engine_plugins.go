@@ -82,12 +82,15 @@ func missingSwapLimits(info Engine) (out []swarm.PluginDescription) {
 	return out
 }
 
-// missingUlimits returns the entry for an engine that would discard ulimits.
-func missingUlimits(info Engine) []swarm.PluginDescription {
-	if !info.dropsUlimits() {
-		return nil
+// podmanGaps returns the entries for the options that tasks run without in Podman, and none for other engines.
+func podmanGaps(info Engine) (out []swarm.PluginDescription) {
+	if info.dropsUlimits() {
+		out = append(out, state.NoLimit(state.LimitUlimits))
 	}
-	return []swarm.PluginDescription{state.NoLimit(state.LimitUlimits)}
+	if info.Podman {
+		out = append(out, state.MissingLogDetails.Entry())
+	}
+	return out
 }
 
 // builtinPlugins returns the entries that describe the built-in engine, and none for other engines.
@@ -114,7 +117,7 @@ func (ec *engineClient) builtinPlugins(info Engine) []swarm.PluginDescription {
 // effectiveSpec returns a task's spec, with the swarm's default log driver, as the engine can run it.
 func (ec *engineClient) effectiveSpec(t *state.AssignedTask, info Engine) (_ swarm.TaskSpec, ignored []string) {
 	spec, d := t.Spec, swarm.NodeDescription{}
-	d.Engine.Plugins = slices.Concat(ec.builtinPlugins(info), missingSwapLimits(info), missingUlimits(info))
+	d.Engine.Plugins = slices.Concat(ec.builtinPlugins(info), missingSwapLimits(info), podmanGaps(info))
 	spec.LogDriver = cmp.Or(spec.LogDriver, t.Task.LogDriver)
 	return state.EffectiveSpec(spec, &d)
 }

@@ -158,17 +158,20 @@ func TestReportedGaps(t *testing.T) {
 	}
 	subpath, interval := state.MissingSubpath.Entry(), state.MissingStartInterval.Entry()
 	ulimits := state.NoLimit(state.LimitUlimits)
+	details := state.MissingLogDetails.Entry()
 	for name, tt := range map[string]struct {
 		api  string
 		info Engine
 		want []swarm.PluginDescription
 	}{
-		"Docker 20.10":        {api: "1.41", want: []swarm.PluginDescription{subpath, interval}},
-		"Docker 25":           {api: "1.44", want: []swarm.PluginDescription{subpath}},
-		"Docker 26":           {api: "1.45"},
-		"root's Podman":       {"1.41", podman("4.3.1"), []swarm.PluginDescription{subpath}},
-		"rootless Podman 5.4": {"1.41", podman("5.4.2", "name=rootless"), []swarm.PluginDescription{ulimits, subpath}},
-		"rootless Podman 5.8": {"1.44", podman("5.8.0", "name=rootless"), []swarm.PluginDescription{subpath}},
+		"Docker 20.10":  {api: "1.41", want: []swarm.PluginDescription{subpath, interval}},
+		"Docker 25":     {api: "1.44", want: []swarm.PluginDescription{subpath}},
+		"Docker 26":     {api: "1.45"},
+		"root's Podman": {"1.41", podman("4.3.1"), []swarm.PluginDescription{details, subpath}},
+		"rootless Podman 5.4": {
+			"1.41", podman("5.4.2", "name=rootless"), []swarm.PluginDescription{ulimits, details, subpath},
+		},
+		"rootless Podman 5.8": {"1.44", podman("5.8.0", "name=rootless"), []swarm.PluginDescription{details, subpath}},
 	} {
 		api := podmanAPI(t, nil)
 		api.NegotiateAPIVersionPing(types.Ping{APIVersion: tt.api})

@@ -34,7 +34,7 @@ func (s *Swarm) lacksSubpaths() bool {
 	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return state.MissingSubpath.In(&n.Description) })
 }
 
-// ignoredKeys are the keys of the options for which state.IsDispensable holds.
+// ignoredKeys are the keys of the limits for which state.IsDispensable holds.
 var ignoredKeys = map[state.Limit]string{
 	state.LimitUlimits: "ulimits", state.LimitSwap: "memswap_limit", state.LimitSwappiness: "mem_swappiness",
 }
@@ -48,6 +48,9 @@ func (a *adapter) warnOfIgnored(s *compose.Service) {
 		}
 		_, ignored := state.EffectiveSpec(state.TaskSpecOf(&s.Spec), &n.Description)
 		options = append(options, ignored...)
+		if slices.ContainsFunc(ignored, state.IsLogDetail) {
+			keys = append(keys, "logging")
+		}
 		for limit, key := range ignoredKeys {
 			if !state.CanLimit(&n.Description, limit) {
 				keys = append(keys, key)
