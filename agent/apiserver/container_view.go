@@ -198,7 +198,7 @@ func endpoint(a *state.Assignments, t *state.Task, at state.Attachment, running 
 // innerMounts returns the paths at which meshswarm mounts names, secrets and configs, except those where the service
 // mounts something itself.
 func innerMounts(s *swarm.ContainerSpec) []string {
-	out := []string{"/etc/hosts", "/etc/hostname", "/etc/resolv.conf"}
+	out := []string{"/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/run/.containerenv"}
 	for _, r := range s.Secrets {
 		if p, err := state.SecretPath(r); err == nil {
 			out = append(out, p)

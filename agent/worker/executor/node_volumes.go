@@ -218,7 +218,7 @@ func (nv *nodeVolumes) create(ctx context.Context, o volume.CreateOptions) (stat
 	o.Name = inEngine
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	v, err := nv.engine.api.VolumeCreate(ctx, o)
+	v, err := nv.engine.createVolume(ctx, o)
 	if err == nil && nv.engineVolumes.isForeign(&v) {
 		nv.engineVolumes.adopt(&v)
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -40,8 +41,16 @@ func (c *controller) createAdapted(
 	if err := setPodmanCheck(cfg, image.Healthcheck); err != nil {
 		return made, err
 	}
+	if err := c.engine.keepVolumeOptions(ctx, host); err != nil {
+		return made, err
+	}
 	if !versions.LessThan(info.ServerVersion, "4.3") { // older ones may refuse the option
 		keepNoCopy(host)
+	}
+	if versions.LessThan(info.ServerVersion, "5") && hasRunInMemory(host) {
+		if err := c.mountContainerMark(host, info); err != nil {
+			return made, err
+		}
 	}
 	if !maySplit(cfg.Healthcheck) {
 		return create()
@@ -64,6 +73,34 @@ func (c *controller) createAdapted(
 	return create()
 }
 
+// hasRunInMemory reports whether a container gets a tmpfs at /run, which Podman adds to a read-only root.
+func hasRunInMemory(h *container.HostConfig) bool {
+	for _, m := range h.Mounts {
+		if path.Clean(m.Target) == "/run" {
+			return m.Type == mount.TypeTmpfs
+		}
+	}
+
+	_, isTmpfs := h.Tmpfs["/run"]
+	isBind := slices.ContainsFunc(h.Binds, func(bind string) bool { return strings.Contains(bind, ":/run:") })
+	return isTmpfs || (h.ReadonlyRootfs && !isBind)
+}
+
+// mountContainerMark mounts the file by which programs know that they run in a container. Podman 4 leaves it out if
+// /run is a tmpfs.
+func (c *controller) mountContainerMark(h *container.HostConfig, info Engine) error {
+	dir := c.sandbox.dirs.of(c.id) // a task in a network of the engine may have none yet
+	mark := mount.Mount{
+		Type: mount.TypeBind, Source: path.Join(dir, "containerenv"), Target: "/run/.containerenv", ReadOnly: true,
+	}
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(mark.Source, nil, 0o644)); err != nil {
+		return err
+	}
+
+	mountEtcFiles(h, []mount.Mount{mark}, info.Info)
+	return nil
+}
+
 // keepNoCopy converts the mounts of volumes with NoCopy to their older form (HostConfig.Binds). Podman ignores the
 // option in a mount, and would fill an empty volume with the image's files.
 func keepNoCopy(h *container.HostConfig) {
@@ -74,11 +111,7 @@ func keepNoCopy(h *container.HostConfig) {
 			kept = append(kept, m)
 			continue
 		}
-		mode := "rw"
-		if m.ReadOnly {
-			mode = "ro"
-		}
-		h.Binds = append(h.Binds, m.Source+":"+m.Target+":"+mode+",nocopy")
+		h.Binds = append(h.Binds, volumeBind(m))
 	}
 	h.Mounts = kept
 }

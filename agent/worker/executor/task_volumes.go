@@ -102,7 +102,7 @@ func (tv *taskVolumes) createNamed(ctx context.Context, spec *swarm.ContainerSpe
 		if err := tv.engineVolumes.checkComplete(m.Source); err != nil {
 			return err
 		}
-		if _, err := tv.engine.api.VolumeCreate(ctx, o); err != nil {
+		if _, err := tv.engine.createVolume(ctx, o); err != nil {
 			return wrap("create volume "+m.Source, err)
 		}
 		if err := tv.engineVolumes.checkComplete(m.Source); err != nil {
