@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/manager"
@@ -34,6 +35,13 @@ func (a *containerAttacher) Labels() map[string]string { return executor.Labels(
 // Attachable implements api.Attacher.
 func (a *containerAttacher) Attachable(ctx context.Context) ([]state.AssignedNetwork, error) {
 	return a.leader().Attachable(ctx)
+}
+
+// PodmanNetwork implements api.Attacher.
+func (a *containerAttacher) PodmanNetwork(
+	ctx context.Context, sandbox string, readOnly bool,
+) (mode container.NetworkMode, binds []string, _ error) {
+	return a.executor.PodmanNetwork(ctx, sandbox, readOnly)
 }
 
 // Attach implements api.Attacher.

@@ -34,6 +34,8 @@ type AttachedContainer struct {
 	PublishAt map[string]string `json:"PublishAt,omitempty"`
 	// MachineClosed is set unless 0.6 has created the container. Only Hosts then open its machine's ports.
 	MachineClosed bool `json:"MachineClosed,omitempty"`
+	// EtcFiles are the files in /etc that the node mounts into a container of Podman. Clients do not see these mounts.
+	EtcFiles []string `json:"EtcFiles,omitempty"`
 }
 
 // AttachedNetwork is a container's attachment to one network.

@@ -106,7 +106,12 @@ func (s *containerServer) createContainer(
 	if err != nil {
 		return err
 	}
-	if body, err = joinSandbox(body, a, s.attachedLabels()); err != nil {
+	if s.engine.isPodman(ctx) {
+		body, err = s.joinInPodman(ctx, body, &whole, a)
+	} else {
+		body, err = joinSandbox(body, a, s.attachedLabels())
+	}
+	if err != nil {
 		return err
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))

@@ -43,6 +43,11 @@ func (f *fakeAttacher) Attachable(context.Context) ([]state.AssignedNetwork, err
 	}, nil
 }
 
+func (f *fakeAttacher) PodmanNetwork(_ context.Context, name string, _ bool) (container.NetworkMode, []string, error) {
+	binds := []string{"/d/hosts:/etc/hosts:rw", "/d/resolv.conf:/etc/resolv.conf:rw"}
+	return container.NetworkMode("ns:/d/" + name), binds, nil
+}
+
 func (f *fakeAttacher) Attach(_ context.Context, a state.AttachedContainer) (func(), error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,6 +71,8 @@ type containerEngine struct {
 	broken bool // it cannot start containers
 	// startsAfter is how many lists of containers it takes until the container runs.
 	startsAfter int
+	podman      bool
+	pid         int // of the container, once a client has attached to it
 }
 
 func (e *containerEngine) start(t *testing.T) *client.Client {
@@ -82,7 +89,16 @@ func (e *containerEngine) start(t *testing.T) *client.Client {
 			}
 		})
 	}
-	mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.41") })
+	mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Api-Version", "1.41")
+		if e.podman {
+			w.Header().Set("Libpod-Api-Version", "4.3.1")
+		}
+	})
+	handle("POST /v1.41/containers/one/attach", func(http.ResponseWriter, *http.Request) (int, any) {
+		e.pid = 77
+		return http.StatusOK, nil
+	})
 	handle("POST /v1.41/containers/create", func(_ http.ResponseWriter, r *http.Request) (int, any) {
 		if err := json.NewDecoder(r.Body).Decode(&e.made); err != nil {
 			t.Error(err)
@@ -93,7 +109,7 @@ func (e *containerEngine) start(t *testing.T) *client.Client {
 		return http.StatusOK, map[string]any{
 			"Id":              "c0123456789abcdef",
 			"Name":            "/one",
-			"State":           map[string]any{"StartedAt": "before"},
+			"State":           map[string]any{"StartedAt": "before", "Pid": e.pid},
 			"HostConfig":      e.made.HostConfig,
 			"Config":          e.made.Config,
 			"NetworkSettings": map[string]any{"SandboxID": "kept"},
@@ -138,7 +154,12 @@ func (e *containerEngine) start(t *testing.T) *client.Client {
 // attachedNode is a worker, which has to ask the managers for networks.
 func attachedNode(t *testing.T) (*containerEngine, *fakeAttacher, *fakeNode, *client.Client) {
 	t.Helper()
-	e, f := &containerEngine{}, &fakeAttacher{}
+	return attachedNodeOn(t, &containerEngine{})
+}
+
+func attachedNodeOn(t *testing.T, e *containerEngine) (*containerEngine, *fakeAttacher, *fakeNode, *client.Client) {
+	t.Helper()
+	f := &fakeAttacher{}
 	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
 	_, c := start(t, Config{Node: l, Engine: e.start(t), Member: memberWith(Member{Attacher: f})})
 	return e, f, l, c

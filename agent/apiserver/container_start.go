@@ -24,6 +24,7 @@ type runningContainer struct {
 	State    struct {
 		Running, Restarting bool
 		StartedAt           string
+		Pid                 int
 	}
 	Config     struct{ Labels map[string]string }
 	HostConfig struct {
@@ -31,6 +32,9 @@ type runningContainer struct {
 		RestartPolicy container.RestartPolicy
 	}
 }
+
+// hasNamespaces reports whether the container is running, or Podman has prepared its start.
+func (c *runningContainer) hasNamespaces() bool { return c.State.Running || c.State.Pid != 0 }
 
 // attaches reports whether the node attaches containers to the swarm's networks, now or once it is a member.
 func (s *containerServer) attaches() bool {
@@ -96,6 +100,18 @@ func (s *containerServer) startContainer(
 		}
 		return err
 	}
+	if c.hasNamespaces() { // attachStreams has connected it
+		return s.engine.proxy(ctx, w, r, vars)
+	}
+	return s.proxyInSandbox(ctx, w, r, vars, &c, a)
+}
+
+// proxyInSandbox gives a container a new sandbox, and passes on the request that makes the container enter it. If that
+// fails, the sandbox ends again.
+func (s *containerServer) proxyInSandbox(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+	c *runningContainer, a state.AttachedContainer,
+) error {
 	detach, err := func() {}, errNoSwarm
 	if m, _ := s.member(); m.Attacher != nil {
 		detach, err = m.Attacher.Attach(ctx, a)

@@ -39,7 +39,7 @@ type shownContainer struct {
 	sysctls       map[string]string
 	dns           *swarm.DNSConfig
 	hosts         []string // as NAME:ADDRESS
-	// innerMounts are the targets of the mounts that meshswarm adds to a task's container.
+	// innerMounts are the targets of the mounts that meshswarm adds to the container.
 	innerMounts []string
 	// attached is set for a container that a user has created.
 	attached *connection
@@ -127,6 +127,7 @@ func newShownAttached(a *state.Assignments, id string, now connection) *shownCon
 		sysctls:       c.Sysctls,
 		dns:           c.DNS,
 		hosts:         c.Hosts,
+		innerMounts:   c.EtcFiles,
 	}
 	for _, n := range slices.Concat(c.Networks, c.Local) {
 		f.networkMode = cmp.Or(f.networkMode, n.Name)

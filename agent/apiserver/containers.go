@@ -373,6 +373,9 @@ type Attacher interface {
 	Labels() map[string]string
 	// Attachable lists the attachable networks, including those that this node does not carry.
 	Attachable(ctx context.Context) ([]state.AssignedNetwork, error)
+	// PodmanNetwork returns the network mode and the bind mounts with which a new container of Podman starts in the
+	// sandboxes of this name. readOnly applies to the mounts.
+	PodmanNetwork(ctx context.Context, sandbox string, readOnly bool) (_ container.NetworkMode, binds []string, _ error)
 	// Attach connects a container. When it returns, a container named a.Sandbox runs, whose network namespace the
 	// attached one joins when it starts. The connection ends with that sandbox. detach ends it earlier, if the
 	// container does not start.

@@ -87,6 +87,8 @@ func (s *containerServer) connectNetwork(
 	switch {
 	case labels[state.LabelTask] != "":
 		return apierr.Forbidden("container %s belongs to a service: use `service update --network-add`", t.Name)
+	case !ofSwarm && !leaves && s.engine.isPodman(ctx):
+		return errPodmanNetwork(n.Name)
 	case !attached:
 		var mode container.NetworkMode
 		_ = json.Unmarshal(t.HostConfig["NetworkMode"], &mode)
@@ -94,7 +96,7 @@ func (s *containerServer) connectNetwork(
 			return apierr.Invalid("container sharing network namespace with another container or host cannot be " +
 				"connected to any other network")
 		}
-		if s.engine.unused(ctx, vars, &t) {
+		if !s.engine.isPodman(ctx) && s.engine.unused(ctx, vars, &t) { // see errPodmanNetwork
 			return s.createAttached(context.WithoutCancel(ctx), vars, &t, c.Attached)
 		}
 		if err := s.engine.checkJoin(ctx, t.Name); err != nil && !leaves {

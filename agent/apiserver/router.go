@@ -190,6 +190,9 @@ func (s *Server) fallback(method, path string) *route {
 	if h := s.imageHandler(method, path); h != nil {
 		return unlisted("engine", h)
 	}
+	if h := s.containers.attachStreams(method, path); h != nil {
+		return unlisted("engine", h)
+	}
 	return unlisted("engine", s.engine.proxy)
 }
 

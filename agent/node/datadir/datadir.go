@@ -19,6 +19,7 @@ const (
 	Tasks       = "tasks"
 	Plugins     = "plugins"   // the user's: sockets of secret drivers
 	Sandboxes   = "sandboxes" // agent/worker/executor's
+	Attached    = "attached"  // agent/worker/executor's
 	Seeds       = "seeds"     // agent/worker/executor's
 	CSI         = "csi"       // agent/volume/csi's, and the user's: sockets of CSI plugins
 	Engine      = "engine"    // the built-in engine's
@@ -48,7 +49,7 @@ const (
 // Forget deletes everything that makes this directory a member of a swarm.
 func Forget(dir string) error {
 	var errs []error
-	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes, Logs,
+	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes, Attached, Logs,
 		FetchedImages, Layers, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys, Uploads} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}

@@ -73,6 +73,7 @@ type attachmentController struct {
 	events     *eventWatcher
 	network    *sandboxNetwork
 	remover    *taskRemover
+	dirs       attachedDirs
 
 	sandbox   taskSandbox
 	container string // ID
@@ -106,7 +107,10 @@ func (a *attachmentController) Prepare(ctx context.Context) error {
 	if err := a.sandbox.ensure(ctx, a.sandbox.task.Spec.ContainerSpec, sb); err != nil {
 		return err
 	}
-	return a.sandbox.attach(ctx)
+	if err := a.sandbox.attach(ctx); err != nil {
+		return err
+	}
+	return a.showToPodman(ctx)
 }
 
 // awaitOldSandbox waits until the sandbox from the container's previous run is removed.
@@ -188,7 +192,11 @@ func (a *attachmentController) Wait(ctx context.Context) error {
 			}
 			continue
 		case !found.State.Running:
-			return exitError(found.State, nil)
+			again, err := a.podmanRestarts(ctx, found, kicked)
+			if !again {
+				return cmp.Or(err, exitError(found.State, nil))
+			}
+			continue
 		case dead != nil:
 			return errors.Join(dead, a.stopContainer(ctx))
 		}
@@ -275,10 +283,13 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 
 // runsInSandbox reports whether a container runs in the namespace of the attachment's sandbox. found may be nil.
 func (a *attachmentController) runsInSandbox(found *container.InspectResponse) bool {
-	if found == nil || !found.State.Running {
+	if found == nil {
 		return false
 	}
-	return found.HostConfig.NetworkMode == container.NetworkMode("container:"+a.sandbox.name)
+	if found.HostConfig.NetworkMode == a.dirs.networkMode(a.sandbox.name) {
+		return found.State.Pid != 0 // in Podman, a client that attaches makes it enter the namespace before its start
+	}
+	return found.State.Running && found.HostConfig.NetworkMode == container.NetworkMode("container:"+a.sandbox.name)
 }
 
 // Remove implements worker.Controller.
@@ -304,6 +315,24 @@ func (sb *taskSandbox) attachmentHosts(spec *swarm.ContainerSpec) []string {
 		return spec.Hosts
 	}
 	return append(slices.Clone(spec.Hosts), sb.hostname(spec)+":"+devices[0].Addrs[0].Addr().String())
+}
+
+// configureAttachment changes the container configuration of a sandbox for a user's container.
+func (sb *taskSandbox) configureAttachment(
+	ctx context.Context, spec *swarm.ContainerSpec, s sandbox.Spec, cfg *container.Config, host *container.HostConfig,
+) error {
+	info, err := sb.engine.info(ctx)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case s.Joins:
+		sb.configureJoin(s, cfg, host, info)
+	case !info.Podman: // see showToPodman
+		sb.configureEtcFiles(spec, cfg, host)
+	}
+	return nil
 }
 
 // configureEtcFiles makes the engine write /etc/hosts, /etc/hostname and /etc/resolv.conf. Containers that join the

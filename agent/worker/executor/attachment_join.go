@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/docker/docker/api/types/container"
@@ -26,10 +27,13 @@ func (sb *taskSandbox) joinSpec(s *sandbox.Spec) {
 }
 
 // configureJoin changes the container configuration of a sandbox that joins a container.
-func (sb *taskSandbox) configureJoin(s sandbox.Spec, cfg *container.Config, host *container.HostConfig) {
+func (sb *taskSandbox) configureJoin(s sandbox.Spec, cfg *container.Config, host *container.HostConfig, info Engine) {
 	cfg.Hostname = ""
 	cfg.NetworkDisabled = false
 	host.NetworkMode = container.NetworkMode("container:" + sb.joined.ID)
+	if info.Podman { // it would not remove the user's container while the sandbox names it
+		host.NetworkMode = container.NetworkMode(fmt.Sprintf("ns:/proc/%d/ns/net", sb.joined.State.Pid))
+	}
 	host.Sysctls = nil
 	if s.HasIPv6() {
 		host.Sysctls = map[string]string{"net.ipv6.conf.default.disable_ipv6": "0"}

@@ -153,7 +153,7 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	}
 	own := state.OwnNetworkOf(&c.task.Spec)
 	if own == "" {
-		if err := c.sandbox.writeEtcFiles(ctx, spec); err != nil {
+		if err := c.sandbox.writeEtcFiles(ctx, spec, c.sandbox.dirs.of(c.id)); err != nil {
 			return err
 		}
 	}

@@ -77,8 +77,8 @@ func hasSecurityOption(info system.Info, name string) bool {
 	})
 }
 
-// writeEtcFiles writes the task's hosts, hostname and resolv.conf files to the sandbox's directory.
-func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerSpec) error {
+// writeEtcFiles writes the task's hosts, hostname and resolv.conf files to a directory.
+func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerSpec, dir string) error {
 	hosts, err := sb.hosts(ctx, spec)
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerS
 		hostnameFile: sb.hostname(spec) + "\n",
 		resolvFile:   resolvConf(sb.nameServers(spec.DNSConfig), search, sb.alone()),
 	} {
-		path := filepath.Join(sb.dirs.of(sb.id), name)
+		path := filepath.Join(dir, name)
 		// All users in the task may read it, whatever the umask of this process is.
 		if err := errors.Join(os.WriteFile(path, []byte(text), 0o644), os.Chmod(path, 0o644)); err != nil {
 			return fmt.Errorf("write the task's %s: %w", name, err)

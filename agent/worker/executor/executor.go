@@ -37,6 +37,7 @@ type Executor struct {
 	secretEnv      *secretEnvBinary
 	sandboxImage   *sandboxImage
 	dirs           sandboxDirs
+	attached       attachedDirs
 	network        *sandboxNetwork
 	helpers        *helperContainers
 	directories    *directories
@@ -98,6 +99,7 @@ func assemble(cfg Config) *Executor {
 
 	e.sandboxImage = &sandboxImage{api: api, log: log, path: cfg.Binary}
 	e.dirs = sandboxDirs(filepath.Join(cfg.Dir, sandboxDir))
+	e.attached = attachedDirs(filepath.Join(cfg.Dir, attachedDir))
 	e.network = &sandboxNetwork{
 		api: api, dirs: e.dirs, plane: cfg.Network, find: cfg.Networks,
 		kind: cfg.Kind, mtu: cfg.MTU, hostAddr: cfg.HostAddr,
@@ -179,7 +181,7 @@ func (e *Executor) attachment(t state.AssignedTask) (*attachmentController, erro
 	log := e.log.With("task", t.Task.ID, "container", t.Spec.NetworkAttachmentSpec.ContainerID)
 	a := &attachmentController{
 		api: e.engine.api, owner: e.owner, containers: e.containers, events: e.events, network: e.network,
-		remover: e.remover,
+		remover: e.remover, dirs: e.attached,
 		sandbox: e.sandbox(&t, labels[sandboxLabel], log), started: labels[startedLabel],
 	}
 	a.sandbox.isAttachment = true

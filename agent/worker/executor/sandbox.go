@@ -170,10 +170,10 @@ func (sb *taskSandbox) run(
 			host.Mounts = append(host.Mounts, m)
 		}
 	}
-	if s.Joins {
-		sb.configureJoin(s, cfg, host)
-	} else if sb.isAttachment {
-		sb.configureEtcFiles(spec, cfg, host)
+	if sb.isAttachment {
+		if err := sb.configureAttachment(ctx, spec, s, cfg, host); err != nil {
+			return err
+		}
 	}
 	made, err := sb.engine.api.ContainerCreate(ctx, cfg, host, nil, nil, sb.name)
 	if err != nil {
