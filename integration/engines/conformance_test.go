@@ -34,8 +34,6 @@ type conformanceCase struct {
 	refusedAt, warnedAt string
 	// notInGVisor excuses gVisor, for which a node has no entry in its plugins.
 	notInGVisor bool
-	// notOnPodman is set for what docs/reference/limits.md lists as a limit of Podman.
-	notOnPodman bool
 	// fails is set if the service's task is not meant to keep running.
 	fails bool
 	check func(*testing.T, *project)
@@ -66,12 +64,8 @@ func TestConformance(t *testing.T) {
 	emulates := map[bool]bool{ // by onPeer
 		false: emulatesUsers(t, engine), true: emulatesUsers(t, "unix://"+peer.Dir+"/d/engine/engine.sock"),
 	}
-	onPodman := isPodman(t, engine)
 	turns := make(chan struct{}, 4) // with more at once, Podman falls behind on two processors
 	for i, c := range slices.Concat(conformanceCases, apiCases) {
-		if c.notOnPodman && onPodman {
-			continue
-		}
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			turns <- struct{}{}
@@ -103,14 +97,6 @@ func TestConformance(t *testing.T) {
 			}
 		})
 	}
-}
-
-func isPodman(t *testing.T, engine string) bool {
-	version, err := lab.Connect(t, engine).ServerVersion(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.Contains(fmt.Sprint(version.Components), "Podman")
 }
 
 // emulatesUsers reports whether an engine is the native runtime under an account without a range of user IDs.

@@ -44,6 +44,17 @@ func checkUsermod(t *testing.T, n node) {
 	if !strings.Contains(out, ":1001:100::/config") || !strings.Contains(out, "root is currently used") {
 		t.Errorf("usermod must change app, and find the processes of root:\n%s", out)
 	}
+
+	// As in the images of linuxserver.io, where PUID names the owner.
+	const entryScript = `set -e
+		useradd -u 911 -d /config abc
+		usermod -d /root abc; usermod -o -u "$PUID" abc; usermod -d /config abc
+		exec "$@"`
+	out = n.docker(t, "run", "--rm", "--network", "none", "--env", "PUID=1000", "--entrypoint", "sh", named("apt"),
+		"-c", entryScript, "entry", "grep", "^abc:", "/etc/passwd")
+	if !strings.Contains(out, ":1000:100::/config") {
+		t.Errorf("the entry script must give abc its new ID and its old home:\n%s", out)
+	}
 }
 
 func checkMemoryVolumes(t *testing.T, n node) {
