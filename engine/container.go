@@ -71,6 +71,8 @@ type ctr struct {
 	removed bool
 	// removing is set once its removal has begun. It cannot be started after that.
 	removing bool
+	// restarting is set while it waits for the next start of its restart policy.
+	restarting bool
 	// files is held while the container starts, and while `docker cp` uses the files of the stopped container through a
 	// temporary one. In that temporary container, standsFor is the stopped one.
 	files     sync.Mutex
@@ -237,6 +239,10 @@ func (c *ctr) stateLocked() *container.State {
 	switch {
 	case c.Paused:
 		s.Status = container.StatePaused
+	case c.restarting: // as in Docker, it counts as running, and so keeps its place in the swarm's networks
+		s.Status = container.StateRestarting
+		s.Running = true
+		s.Restarting = true
 	case c.Running:
 		s.Status = container.StateRunning
 		s.Pid = c.Pid

@@ -85,7 +85,7 @@ func (in *inspector) list(o *container.ListOptions) ([]*container.Summary, error
 	runningOnly := !o.All && o.Limit <= 0 && !o.Filters.Contains("status")
 	out := []*container.Summary{}
 	for _, c := range all {
-		if runningOnly && !c.Running {
+		if runningOnly && !c.Running && !c.restarting {
 			continue
 		}
 		s := c.stateLocked()
@@ -217,6 +217,8 @@ func describeState(s *container.State) string {
 		return "Created"
 	case container.StateExited:
 		return fmt.Sprintf("Exited (%d) %s ago", s.ExitCode, at(s.FinishedAt))
+	case container.StateRestarting:
+		return fmt.Sprintf("Restarting (%d) %s ago", s.ExitCode, at(s.FinishedAt))
 	case container.StatePaused:
 		return "Up " + at(s.StartedAt) + " (Paused)"
 	}

@@ -76,6 +76,7 @@ func (l *lifecycle) ContainerStart(ctx context.Context, name, checkpoint, _ stri
 		return l.runtimes.explain(l.awaitStart(ctx, c))
 	}
 	c.Running, c.Stopped = true, false
+	c.restarting = false
 	c.Pid = 0
 	c.Exit = shim.Exit{}
 	c.IDs = l.runtimes.ids.Key()
@@ -174,6 +175,7 @@ func (l *lifecycle) ended(c *ctr, exit shim.Exit) {
 	c.lostProcess = time.Time{}
 	mayRestart := !c.removed && !c.Stopped && c.Pid != 0
 	again := mayRestart && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
+	c.restarting = again
 	remove := c.HostConfig.AutoRemove && !again && !c.removed
 	l.table.changeLocked(c)
 	l.table.mu.Unlock()
@@ -190,7 +192,7 @@ func (l *lifecycle) ended(c *ctr, exit shim.Exit) {
 			}
 			l.table.mu.Lock()
 			c.Restarts++
-			wanted := !c.removed && !c.Stopped && !c.Running
+			wanted := c.restarting && !c.removed
 			l.table.mu.Unlock()
 			if wanted {
 				if err := l.ContainerStart(l.table.base, c.ID, "", ""); err != nil {
@@ -207,16 +209,6 @@ func (l *lifecycle) ended(c *ctr, exit shim.Exit) {
 	}
 }
 
-func wantsRestart(p container.RestartPolicy, code, restarts int) bool {
-	switch p.Name {
-	case container.RestartPolicyAlways, container.RestartPolicyUnlessStopped:
-		return true
-	case container.RestartPolicyOnFailure:
-		return code != 0 && (p.MaximumRetryCount == 0 || restarts < p.MaximumRetryCount)
-	}
-	return false
-}
-
 // ContainerKill implements Docker's container backend.
 func (l *lifecycle) ContainerKill(name, sig string) error {
 	s := syscall.SIGKILL
@@ -225,6 +217,9 @@ func (l *lifecycle) ContainerKill(name, sig string) error {
 		if s, err = signal.ParseSignal(sig); err != nil {
 			return errdefs.InvalidParameter(err)
 		}
+	}
+	if s == syscall.SIGKILL && l.cancelRestart(name) {
+		return nil
 	}
 	l.table.mu.Lock()
 	c, err := l.table.findLocked(name)
@@ -286,8 +281,12 @@ func (l *lifecycle) ContainerStop(ctx context.Context, name string, o container.
 		c.Stopped = true
 	}
 	l.table.mu.Unlock()
-	if err != nil || !running {
+	if err != nil {
 		return err
+	}
+	if !running {
+		l.cancelRestart(c.ID)
+		return nil
 	}
 	sig, grace := c.stopping(o)
 	// The container stops even if the client does not wait for it.

@@ -79,7 +79,7 @@ func (l *lifecycle) ContainersPrune(_ context.Context, f filters.Args) (*contain
 	l.table.mu.Lock()
 	var ids []string
 	for id, c := range l.table.all {
-		if !c.Running && selects(f, c.Config.Labels, c.Created) {
+		if !c.Running && !c.restarting && selects(f, c.Config.Labels, c.Created) {
 			ids = append(ids, id)
 		}
 	}
