@@ -12,13 +12,13 @@ import (
 	"strings"
 )
 
-// unpack downloads packages with their dependencies, and unpacks them into one directory.
-func unpack(ctx context.Context, debs, full string, packages []string) error {
+// unpack downloads packages with their dependencies and others alone, and unpacks them into one directory.
+func unpack(ctx context.Context, debs, full string, packages, alone []string) error {
 	names, err := closure(ctx, packages)
 	if err != nil {
 		return err
 	}
-	download := apt(ctx, "apt-get", append([]string{"download", "-q"}, names...)...)
+	download := apt(ctx, "apt-get", slices.Concat([]string{"download", "-q"}, names, alone)...)
 	download.Dir = debs
 	if out, err := download.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s\napt-get download: %w: %s", lastLines(out), err, aptHint)

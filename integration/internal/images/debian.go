@@ -16,6 +16,8 @@ import (
 // debian describes an image made of Debian packages: programs with the libraries that they need, and other files.
 type debian struct {
 	packages []string
+	// alone are packages whose dependencies are left out, because those name every web server and database.
+	alone []string
 	// conda are packages of conda-forge, which are installed in condaPrefix.
 	conda []string
 	// programs may have * in their paths, for versions. Those outside the usual directories are linked into /usr/bin.
@@ -181,7 +183,7 @@ func (b *Builder) makeDebian(ctx context.Context, name, tarPath string, d debian
 			return err
 		}
 	}
-	if err := unpack(ctx, debs, full, d.packages); err != nil {
+	if err := unpack(ctx, debs, full, d.packages, d.alone); err != nil {
 		return err
 	}
 	if err := installConda(ctx, full, d.conda); err != nil {

@@ -3,7 +3,7 @@
 //   - meshswarm-example/nginx:1, redis:1, postgres:1, databases:1, tools:1 and terminal:1 come from Debian packages:
 //     "apt-get download" and "dpkg-deb -x" (neither needs root), then only the program, its libraries and its
 //     configuration are kept (debian.go, apt.go). So do load:1, which only benchmarks need, prometheus:1,
-//     applications:1, daemons:1, servers:1, and the base images shell:1, apt:1 and languages:1.
+//     applications:1, daemons:1, servers:1, mail:1, wiki:1, and the base images shell:1, apt:1 and languages:1.
 //   - meshswarm-example/postgres-newest:1 has PostgreSQL from conda-forge, and needs micromamba (conda.go).
 //   - meshswarm-example/web:1, counter:1, probe:1 and site:1 are static Go programs of this repository, and need only
 //     Go. The demo and `make test` use no others.
