@@ -24,9 +24,12 @@ type owner struct {
 func newEdition() *edition {
 	e := &edition{tables: make([]*table, len(kinds)), claims: &btree.Map[string, owner]{}}
 	for i, k := range kinds {
-		if k == KindTask {
+		switch k {
+		case KindTask:
 			e.tables[i] = newTable(taskNode, taskService)
-		} else {
+		case KindService:
+			e.tables[i] = newTable(serviceStack)
+		default:
 			e.tables[i] = newTable()
 		}
 	}

@@ -135,6 +135,11 @@ const (
 	byService
 )
 
+// byStack is the index of the services.
+const byStack = 0
+
+func serviceStack(o Object) string { return o.(*Service).Spec.Labels[LabelStack] }
+
 func taskNode(o Object) string    { return o.(*Task).NodeID }
 func taskService(o Object) string { return o.(*Task).ServiceID }
 

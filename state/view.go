@@ -37,6 +37,17 @@ func (v View) ServiceByName(name string) *Service {
 // Services lists all services, also those that wait for their deletion.
 func (v View) Services() []*Service { return list[*Service](v, KindService, "") }
 
+// ServicesByStack lists a stack's services, also those that wait for their deletion.
+func (v View) ServicesByStack(stack string) []*Service {
+	t := v.at.table(KindService)
+	var out []*Service
+	for o := range t.find(t.indexes[byStack], stack) {
+		out = append(out, o.(*Service))
+	}
+	slices.SortFunc(out, func(a, b *Service) int { return cmp.Compare(a.ID, b.ID) })
+	return out
+}
+
 // Revision finds one version of a service's task spec.
 func (v View) Revision(serviceID string, spec uint64) *Revision {
 	return get[*Revision](v, KindRevision, RevisionKey(serviceID, spec))

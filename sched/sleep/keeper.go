@@ -149,19 +149,14 @@ func (t *term) pass(ctx context.Context) {
 	}
 
 	view := t.Store.View() // after takeDue: what changes later is due again
-	stacks := map[string]*stack{}
-	for _, name := range names {
-		stacks[name] = &stack{view: view, usage: usage, now: now, name: name}
-	}
-	for _, s := range view.Services() {
-		if st := stacks[s.Spec.Labels[state.LabelStack]]; st != nil {
-			st.add(s)
-		}
-	}
-
 	var g errgroup.Group
 	g.SetLimit(maxProposals)
-	for _, st := range stacks {
+	for _, name := range names {
+		st := &stack{view: view, usage: usage, now: now, name: name}
+		for _, s := range view.ServicesByStack(name) {
+			st.add(s)
+		}
+
 		st.decide()
 		g.Go(func() error {
 			t.commit(ctx, st)
