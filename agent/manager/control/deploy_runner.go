@@ -68,6 +68,8 @@ type deployRunner struct {
 	watchedAt    time.Time
 	// collected is when it last looked for abandoned parts.
 	collected time.Time
+	// agenda keeps a pass from looking at every stack while the store does not change.
+	agenda state.Derived[[][]*state.Deploy]
 }
 
 // pass advances each stack whose deploys need a step, and returns the time until the next pass.
@@ -84,7 +86,7 @@ func (d *deployRunner) pass(ctx context.Context) (pause time.Duration) {
 		}
 	}
 	v := c.Store().View()
-	stacks := histories(v)
+	stacks := d.agenda.Get(v, func(v state.View) [][]*state.Deploy { return agenda(v, now) })
 	if len(stacks) == 0 {
 		return idleLook
 	}

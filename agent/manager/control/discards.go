@@ -45,7 +45,8 @@ type discarder struct {
 	*Backend
 	log *slog.Logger
 	// examined is the set of leftovers whose nodes have decided about them. A new leader asks again.
-	examined sync.Map
+	examined  sync.Map
+	leftovers state.Derived[[]leftover]
 }
 
 // leftover is a volume of a stack that has been removed without its volumes.
@@ -55,7 +56,7 @@ func (d *discarder) pass(ctx context.Context, c Cluster, isSlow bool) {
 	v := c.Store().View()
 	var due map[string][]leftover
 	if isSlow {
-		due = d.unexamined(leftovers(v))
+		due = d.unexamined(d.leftovers.Get(v, leftovers))
 	}
 	var asking errgroup.Group
 	asking.SetLimit(maxQueries)

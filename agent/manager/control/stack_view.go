@@ -26,9 +26,9 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 			}
 		}
 	}
-	for _, s := range v.Services() {
+	for _, s := range v.ServicesByStack(stack) {
 		switch {
-		case s.Spec.Labels[state.LabelStack] != stack, s.Spec.Labels[state.LabelTemporary] != "":
+		case s.Spec.Labels[state.LabelTemporary] != "":
 		case visibleService(s):
 			shown := tasks.deployService(s)
 			shown.KeepsFiles = slices.ContainsFunc(kept[s.Spec.Name], func(p state.DataPath) bool {
