@@ -40,6 +40,7 @@ type imageOrigins struct {
 	// unknown has the time since when a service's image has been without a record. It is zero once the leader has
 	// asked.
 	unknown map[string]time.Time
+	inUse   state.Derived[[]string]
 }
 
 // originKey identifies an image in a repository.
@@ -108,7 +109,7 @@ func (o *imageOrigins) round(ctx context.Context, v state.View, now time.Time) {
 	c, manager := o.cfg.Node.Cluster()
 	leads := manager && c.IsLeader()
 	unknown := map[string]time.Time{}
-	for _, name := range servicesImages(v) {
+	for _, name := range o.inUse.Get(v, servicesImages) {
 		known := v.ServiceImage(name)
 		news, isResolved := o.take(name)
 		isConfirmed := news.InRegistry(name) && !known.InRegistry(name)

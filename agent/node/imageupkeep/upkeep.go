@@ -130,10 +130,11 @@ func isPullable(v state.View, name string) bool {
 
 // KeepOnTwoNodes keeps the images that no registry has on two nodes, while this node is a manager.
 func (u *Upkeep) KeepOnTwoNodes(ctx context.Context) error {
+	var toKeep state.Derived[[]string]
 	for range ctxtime.AlignedTicks(ctx, twoNodesEvery) {
 		var names []string
 		if v, isManager := u.view(); isManager {
-			names = imagesToKeep(v)
+			names = toKeep.Get(v, imagesToKeep)
 			u.twoNodes.Pullable = func(_ context.Context, name string) bool { return isPullable(v, name) }
 		}
 		u.twoNodes.Check(ctx, names, time.Now())
@@ -181,23 +182,31 @@ func (u *Upkeep) WatchLogins(ctx context.Context) error {
 	var tries sync.WaitGroup
 	defer tries.Wait()
 
+	var stored state.Derived[map[imagecopy.Login]bool]
 	for now := range ctxtime.AlignedTicks(ctx, loginsEvery) {
-		logins, leader := map[imagecopy.Login]bool{}, ""
+		var logins map[imagecopy.Login]bool
+		var leader string
 		if c := u.cluster(); c != nil {
 			leader, _ = c.Leader()
-			v := c.Store().View()
-			for _, s := range v.Services() {
-				if s.RegistryAuth == "" || s.PendingDelete {
-					continue
-				}
-				if l := loginOf(s); l.Name != "" && !isOwnBuild(v, l.Name) {
-					logins[l] = true
-				}
-			}
+			logins = stored.Get(c.Store().View(), loginsOf)
 		}
 		u.logins.Check(ctx, logins, leader == u.nodeID, now, tries.Go)
 	}
 	return nil
+}
+
+// loginsOf returns the set of the logins with which services pull their images.
+func loginsOf(v state.View) map[imagecopy.Login]bool {
+	logins := map[imagecopy.Login]bool{}
+	for _, s := range v.Services() {
+		if s.RegistryAuth == "" || s.PendingDelete {
+			continue
+		}
+		if l := loginOf(s); l.Name != "" && !isOwnBuild(v, l.Name) {
+			logins[l] = true
+		}
+	}
+	return logins
 }
 
 // isOwnBuild reports whether an image is one that no registry is asked for.
