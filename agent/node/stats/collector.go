@@ -55,12 +55,14 @@ type Collector struct {
 	now      atomic.Pointer[snapshot]
 	restarts restarts
 	fetches  fetches
+	catalog  state.Derived[catalog]
 	listener atomic.Pointer[listenerStatus]
 	read     atomic.Int64  // when a client has last read the figures, in seconds since 1970
 	measured chan struct{} // closed after the first round
 
 	mu        sync.Mutex
 	histories map[string]history // by the IDs of services and of nodes
+	began     time.Time          // the first round
 }
 
 // NewCollector returns a Collector, which asks no node until Run is called.
@@ -123,7 +125,8 @@ func (c *Collector) round(ctx context.Context, now time.Time) *snapshot {
 			reports[nodes[i].ID] = n
 		}
 	}
-	next := last.next(now, c.cfg.Store.View(), reports, c.restarts.counts(c.cfg.Store, now))
+	v = c.cfg.Store.View()
+	next := last.next(now, v, c.catalog.Get(v, newCatalog), reports, c.restarts.counts(c.cfg.Store, now))
 	next.interval, next.leader = interval, c.cfg.HasLeader()
 	c.record(last, next)
 	c.now.Store(next)
@@ -154,23 +157,28 @@ func (c *Collector) ask(ctx context.Context, id string, last *node, now time.Tim
 }
 
 // record appends a round to the histories, and removes those of removed services and nodes. It skips the first round
-// and a node's first report, which have no rates.
+// and a node's first report, which have no rates. A dormant service gets its rows when it is active again.
 func (c *Collector) record(last, s *snapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.histories, func(id string, _ history) bool {
-		_, node := s.nodes[id]
-		_, service := s.services[id]
-		return !node && !service
-	})
+
+	if s.view != last.view {
+		maps.DeleteFunc(c.histories, func(id string, _ history) bool {
+			_, isNode := s.nodes[id]
+			return !isNode && !s.catalog.hasService(id)
+		})
+	}
 	if last.time.IsZero() {
+		c.began = s.time
 		return
 	}
-	limit := rowLimit(len(s.nodes) + len(s.services))
+
 	add := func(id string, u api.Usage) {
-		c.histories[id] = c.histories[id].add(newRow(s.time, u, since(s.restarts[id], last.restarts[id])), limit)
+		r := newRow(s.time, u, since(s.restarts[id], last.restarts[id]))
+		c.histories[id] = c.histories[id].add(r, s.rowLimit())
 	}
 	for id, service := range s.services {
+		c.histories[id] = c.padLocked(c.histories[id], id, last)
 		add(id, service.Usage)
 	}
 	for id, n := range s.nodes {
@@ -180,6 +188,18 @@ func (c *Collector) record(last, s *snapshot) {
 		}
 	}
 }
+
+// padLocked completes the history of a service that is dormant in a round, up to that round. It may change h.
+func (c *Collector) padLocked(h history, id string, s *snapshot) history {
+	if _, isActive := s.services[id]; isActive || !s.catalog.hasService(id) {
+		return h
+	}
+
+	from := slices.MaxFunc([]time.Time{c.began, s.view.Service(id).CreatedAt, h.end()}, time.Time.Compare)
+	return h.pad(from.Add(s.interval), s.time, s.rowLimit())
+}
+
+func (s *snapshot) rowLimit() int { return rowLimit(len(s.nodes) + len(s.catalog.services)) }
 
 // Stats implements api.StatsSource.
 func (c *Collector) Stats() api.Stats {
@@ -198,10 +218,12 @@ func (c *Collector) Stats() api.Stats {
 // Service implements api.StatsSource.
 func (c *Collector) Service(id string) api.ServiceHistory {
 	s := c.now.Load()
-	now := s.services[id]
-	now.ID = id
 	tasks := s.tasks(func(t *task) bool { return t.ServiceID == id })
-	return api.ServiceHistory{Now: now, Tasks: taskStats(tasks), History: c.history(id)}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := c.padLocked(slices.Clone(c.histories[id]), id, s)
+	return api.ServiceHistory{Now: s.service(id), Tasks: taskStats(tasks), History: h.columns()}
 }
 
 // Node implements api.StatsSource.

@@ -13,6 +13,8 @@ const (
 	// and maxRows.
 	rowBudget        = 300_000
 	minRows, maxRows = 16, 720
+	// maxPadding is how many rows stand for a time in which a service was dormant.
+	maxPadding = 60
 )
 
 // The columns of a row. All but the restarts are averaged when rows are merged.
@@ -76,6 +78,29 @@ func (h history) add(r row, limit int) history {
 		h = append(make(history, 0, min(2*len(h)+1, limit)), h...)
 	}
 	return append(h, r)
+}
+
+// end returns the time of the last row, or the zero Time.
+func (h history) end() time.Time {
+	if len(h) == 0 {
+		return time.Time{}
+	}
+	return time.Unix(int64(h[len(h)-1].time), 0)
+}
+
+// pad appends evenly spaced rows of zeros. The last is at the time to, and none is before from.
+func (h history) pad(from, to time.Time, limit int) history {
+	span := min(to.Sub(from), past)
+	if span < 0 {
+		return h
+	}
+
+	steps := min(span/minInterval, maxPadding-1)
+	for left := steps; left >= 0; left-- {
+		at := to.Add(-span * left / max(steps, 1))
+		h = h.add(newRow(at, api.Usage{}, 0), limit)
+	}
+	return h
 }
 
 // thin keeps the newest quarter of limit as it is, and merges the older rows into about half of limit.

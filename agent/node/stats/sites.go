@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
@@ -75,18 +74,29 @@ func (n *node) addSites(reported []api.SiteCounts, last *node) {
 	}
 }
 
+// site returns the site with a route that the catalog has.
+func (s *snapshot) site(route string) *site { return cmp.Or(s.sites[route], s.catalog.sites[route]) }
+
+// countedSite returns a site to which requests can be added, or nil if the store does not have it.
+func (s *snapshot) countedSite(route string) *site {
+	if stored := s.catalog.sites[route]; stored != nil && s.sites[route] == nil {
+		s.sites[route] = new(*stored)
+	}
+	return s.sites[route]
+}
+
 // addSites adds up the nodes' shares of the sites that the store has.
 func (s *snapshot) addSites(last *snapshot) {
-	s.sites = map[string]*site{}
-	s.view.ServedSites(func(stored *state.Service, one sitespec.Site) {
-		before := cmp.Or(last.sites[one.Route()], &site{})
-		s.sites[one.Route()] = &site{
-			Site: one, service: stored.ID, total: before.total, stopped: !stored.Stopped.IsZero(),
+	s.sites = make(map[string]*site, len(last.sites))
+	for route, before := range last.sites {
+		if t := s.countedSite(route); t != nil {
+			t.total = before.total
 		}
-	})
+	}
+
 	for id, n := range s.reports {
 		for route, share := range n.sites {
-			t := s.sites[route]
+			t := s.countedSite(route)
 			if t == nil {
 				continue
 			}
@@ -117,13 +127,13 @@ func (s *snapshot) addSites(last *snapshot) {
 
 // siteStats returns the sites by their routes, and the ports for them that nodes cannot open.
 func (s *snapshot) siteStats() (sites []api.SiteStats, closed []api.ClosedPort) {
-	if len(s.sites) == 0 {
+	if len(s.catalog.sites) == 0 {
 		return nil, nil
 	}
 	settings := s.view.WebSettings()
 	var all []sitespec.Site
-	for _, route := range slices.Sorted(maps.Keys(s.sites)) {
-		t := s.sites[route]
+	for _, route := range slices.Sorted(maps.Keys(s.catalog.sites)) {
+		t := s.site(route)
 		one := api.SiteStats{
 			Route: route, ServiceID: t.service, URL: settings.URL(t.Site), Requests: t.requests, Errors: t.errors,
 			Abandoned: t.abandoned, HungTask: t.hung, Cause: t.cause, OneClient: t.errors > 0 && !t.severalClients,
@@ -164,10 +174,10 @@ var siteMetrics = []metric[api.SiteCounts]{
 
 func (s *snapshot) writeSites(w io.Writer) {
 	var all []series[api.SiteCounts]
-	for _, route := range slices.Sorted(maps.Keys(s.sites)) {
-		name, stack := s.names(s.sites[route].service)
+	for _, route := range slices.Sorted(maps.Keys(s.catalog.sites)) {
+		name, stack := s.names(s.site(route).service)
 		all = append(all, series[api.SiteCounts]{
-			labels("site", route, "service", name, "stack", stack), s.sites[route].total,
+			labels("site", route, "service", name, "stack", stack), s.site(route).total,
 		})
 	}
 	write(w, "site", siteMetrics, all)

@@ -2,6 +2,7 @@ package stats
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"math"
 	"net/netip"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 const (
@@ -29,14 +31,42 @@ type snapshot struct {
 	view     state.View
 	leader   bool // the manager knows one
 	// reports has the nodes that report.
-	reports  map[string]*node
-	nodes    map[string]api.NodeStats // without Ways
+	reports map[string]*node
+	nodes   map[string]api.NodeStats // without Ways
+	catalog catalog
+	// services leaves out the dormant ones, which have no task, no client and no recent restart.
 	services map[string]api.ServiceStats
 	restarts map[string]uint64 // by service or node ID, since the Collector began
 	pairs    map[pair]*traffic
-	sites    map[string]*site // by route
+	sites    map[string]*site // by route; only those that a node has reported
 	// metrics returns the text for Prometheus, compressed with gzip.
 	metrics func() []byte
+}
+
+// catalog has what a view says about all services and sites. Rounds share it while the store does not change, so that
+// they do no work for those that nobody uses.
+type catalog struct {
+	services []string         // their IDs, sorted
+	sites    map[string]*site // by route, without requests
+}
+
+func newCatalog(v state.View) catalog {
+	c := catalog{sites: map[string]*site{}}
+	for _, s := range v.Services() {
+		if !s.PendingDelete {
+			c.services = append(c.services, s.ID)
+		}
+	}
+
+	v.ServedSites(func(stored *state.Service, one sitespec.Site) {
+		c.sites[one.Route()] = &site{Site: one, service: stored.ID, stopped: !stored.Stopped.IsZero()}
+	})
+	return c
+}
+
+func (c catalog) hasService(id string) bool {
+	_, found := slices.BinarySearch(c.services, id)
+	return found
 }
 
 // traffic is that of a pair, over all nodes.
@@ -48,9 +78,11 @@ type traffic struct {
 }
 
 // next returns the snapshot after s. reports must not be changed afterwards.
-func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, ended restartCounts) *snapshot {
+func (s *snapshot) next(
+	now time.Time, v state.View, all catalog, reports map[string]*node, ended restartCounts,
+) *snapshot {
 	n := &snapshot{
-		time: now, view: v, reports: reports, restarts: ended.total,
+		time: now, view: v, catalog: all, reports: reports, restarts: ended.total,
 		nodes: map[string]api.NodeStats{}, services: map[string]api.ServiceStats{},
 	}
 	n.metrics = sync.OnceValue(n.renderMetrics)
@@ -71,18 +103,30 @@ func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, e
 		n.nodes[stored.ID] = stats
 	}
 	for key, t := range n.pairs {
-		sum := clients[key.to]
-		sum.add(t.rates)
-		clients[key.to] = sum
+		if t.rates != (rates{}) {
+			sum := clients[key.to]
+			sum.add(t.rates)
+			clients[key.to] = sum
+		}
 	}
-	for _, stored := range v.Services() {
-		if id := stored.ID; !stored.PendingDelete {
-			u, tcp := usage[id], clients[id].tcp(s.services[id].RTT)
-			u.Connections, u.Refusals, u.RTT = tcp.Connections, tcp.Refusals, tcp.RTT
-			n.services[id] = api.ServiceStats{ID: id, Usage: u, Restarts: ended.lastHour[id]}
+
+	for _, active := range []iter.Seq[string]{maps.Keys(usage), maps.Keys(clients), maps.Keys(ended.lastHour)} {
+		for id := range active {
+			if all.hasService(id) {
+				u, tcp := usage[id], clients[id].tcp(s.services[id].RTT)
+				u.Connections, u.Refusals, u.RTT = tcp.Connections, tcp.Refusals, tcp.RTT
+				n.services[id] = api.ServiceStats{ID: id, Usage: u, Restarts: ended.lastHour[id]}
+			}
 		}
 	}
 	return n
+}
+
+// service returns a service's statistics, also if it is dormant.
+func (s *snapshot) service(id string) api.ServiceStats {
+	stats := s.services[id]
+	stats.ID = id
+	return stats
 }
 
 // addPairs adds up the nodes' shares. A pair ends with one of its services, or when it is quiet and in no report.
@@ -187,8 +231,8 @@ func (s *snapshot) stats() api.Stats {
 	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
 		out.Nodes = append(out.Nodes, s.node(id))
 	}
-	for _, id := range slices.Sorted(maps.Keys(s.services)) {
-		out.Services = append(out.Services, s.services[id])
+	for _, id := range s.catalog.services {
+		out.Services = append(out.Services, s.service(id))
 	}
 	out.Sites, out.ClosedWebPorts = s.siteStats()
 	for _, key := range s.sortedPairs() {
