@@ -34,6 +34,10 @@ const (
 	// floods its log can cost its node, and thereby itself.
 	rest = 12
 
+	// relistEvery is how often the containers are listed although no task has a new status. A list is expensive,
+	// because each stopped or sleeping service leaves containers.
+	relistEvery = 5 * time.Minute
+
 	listTime = 10 * time.Second
 	// copyTime limits one copy. What it has read by then is kept.
 	copyTime = 2 * time.Minute
@@ -91,12 +95,14 @@ func (c *Collector) Changed(st swarm.TaskStatus) {
 // Run copies logs until ctx ends.
 func (c *Collector) Run(ctx context.Context) error {
 	var all []listed
-	var listedAt time.Time
+	var relistAt time.Time
 	for changed := true; ctxtime.Sleep(ctx, minInterval) == nil; {
-		if changed || time.Since(listedAt) >= maxInterval {
-			all, listedAt = c.refresh(ctx), time.Now()
+		if changed || !time.Now().Before(relistAt) {
+			all = c.refresh(ctx)
+			relistAt = time.Now().Add(c.untilRelist(all))
 		}
-		next := c.copyDue(ctx, all, listedAt.Add(maxInterval))
+
+		next := c.copyDue(ctx, all, relistAt)
 		select {
 		case <-ctx.Done():
 		case <-c.changed:
@@ -106,6 +112,28 @@ func (c *Collector) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// untilRelist returns how long a list stays good unless a task gets a new status.
+func (c *Collector) untilRelist(all []listed) time.Duration {
+	if len(all) == 0 { // the engine may be away
+		return maxInterval
+	}
+
+	runs := map[string]bool{}
+	for _, t := range all {
+		if !t.ended {
+			runs[t.Source.Task] = true
+		}
+	}
+	for id, st := range c.cfg.Statuses() {
+		// A task with a health check gets no new status when its container starts.
+		shouldRun := st.State == swarm.TaskStateStarting || st.State == swarm.TaskStateRunning
+		if shouldRun && !runs[id] {
+			return maxInterval
+		}
+	}
+	return relistEvery
 }
 
 // refresh lists the containers, and forgets those that are gone. It returns none while the engine is away.
@@ -136,9 +164,16 @@ func (c *Collector) refresh(ctx context.Context) []listed {
 func (c *Collector) copyDue(ctx context.Context, all []listed, next time.Time) time.Time {
 	statuses := c.cfg.Statuses()
 	for _, t := range all {
-		if !c.cfg.Store.Keeps() || ctx.Err() != nil || !t.copying.TryLock() {
+		if !c.cfg.Store.Keeps() || ctx.Err() != nil {
 			continue
 		}
+		if !t.copying.TryLock() {
+			if again := time.Now().Add(maxInterval); again.Before(next) {
+				next = again
+			}
+			continue
+		}
+
 		if t.isDue() {
 			c.logFailure(ctx, t, c.copy(ctx, t))
 		}

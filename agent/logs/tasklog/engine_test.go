@@ -35,6 +35,8 @@ type node struct {
 	// sent counts the lines that the engine has sent. away makes it fail.
 	sent int
 	away bool
+	// lists counts the lists of containers.
+	lists int
 	// podman makes it leave out the fractions of times.
 	podman bool
 	// beforeLogs is called once, at the next request for a log.
@@ -108,6 +110,7 @@ func (n *node) ServerVersion(context.Context) (v types.Version, err error) {
 func (n *node) ContainerList(context.Context, container.ListOptions) (all []container.Summary, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.lists++
 	if n.away {
 		return nil, errors.New("away")
 	}

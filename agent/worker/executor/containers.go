@@ -42,6 +42,17 @@ type containers struct {
 
 // list returns the containers of this node: those of one task, or with "" those of all tasks.
 func (cs *containers) list(ctx context.Context, taskID string) ([]container.Summary, error) {
+	return cs.listWith(ctx, taskID, container.ListOptions{All: true})
+}
+
+// running returns the containers of this node's tasks that run or are paused.
+func (cs *containers) running(ctx context.Context) ([]container.Summary, error) {
+	return cs.listWith(ctx, "", container.ListOptions{})
+}
+
+func (cs *containers) listWith(
+	ctx context.Context, taskID string, options container.ListOptions,
+) ([]container.Summary, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	f := cs.owner.filter()
@@ -49,7 +60,9 @@ func (cs *containers) list(ctx context.Context, taskID string) ([]container.Summ
 	if taskID != "" {
 		f.Add("label", state.LabelTask+"="+taskID)
 	}
-	list, err := cs.engine.api.ContainerList(ctx, container.ListOptions{All: true, Filters: f})
+	options.Filters = f
+
+	list, err := cs.engine.api.ContainerList(ctx, options)
 	list = slices.DeleteFunc(list, func(c container.Summary) bool {
 		return !cs.owner.owns(c.Labels, cmp.Or(taskID, c.Labels[state.LabelTask]))
 	})

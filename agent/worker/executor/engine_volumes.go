@@ -43,6 +43,7 @@ type engineVolumes struct {
 
 	adopted sync.Map // CreatedAt by name, for volumes of other nodes that now count as this node's
 	sizes   sizeCache
+	recent  mounterCache
 }
 
 // volumeUser is a container that uses a volume.
@@ -66,7 +67,9 @@ func (u volumeUser) String() string {
 
 // list lists the engine's volumes, and which containers use each: this node's tasks first, then running
 // containers, then the newest.
-func (ev *engineVolumes) list(ctx context.Context) ([]*volume.Volume, map[string][]volumeUser, error) {
+func (ev *engineVolumes) list(
+	ctx context.Context, mounters listContainers,
+) ([]*volume.Volume, map[string][]volumeUser, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	hidden := ev.incomplete()
@@ -78,9 +81,9 @@ func (ev *engineVolumes) list(ctx context.Context) ([]*volume.Volume, map[string
 	list.Volumes = slices.DeleteFunc(list.Volumes, func(v *volume.Volume) bool {
 		return slices.Contains(hidden, v.Name)
 	})
-	containers, err := ev.api.ContainerList(ctx, container.ListOptions{All: true}) // newest first
+	containers, err := mounters(ctx)
 	if err != nil {
-		return nil, nil, wrap("list containers", err)
+		return nil, nil, err
 	}
 	used := map[string][]volumeUser{}
 	for _, c := range containers {
@@ -113,6 +116,30 @@ func (ev *engineVolumes) list(ctx context.Context) ([]*volume.Volume, map[string
 	}
 	slices.SortFunc(list.Volumes, func(a, b *volume.Volume) int { return cmp.Compare(a.Name, b.Name) })
 	return list.Volumes, used, nil
+}
+
+// listContainers is mounters or recentMounters.
+type listContainers func(context.Context) ([]container.Summary, error)
+
+// mounters returns the containers that mount a volume, the newest first.
+func (ev *engineVolumes) mounters(ctx context.Context) ([]container.Summary, error) {
+	all, err := ev.api.ContainerList(ctx, container.ListOptions{All: true})
+	if err != nil {
+		return nil, wrap("list containers", err)
+	}
+
+	var mounters []container.Summary
+	for _, c := range all {
+		if slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Type == mount.TypeVolume }) {
+			mounters = append(mounters, c)
+		}
+	}
+	return mounters, nil
+}
+
+// recentMounters is mounters, but may be a moment behind the engine. The result is shared.
+func (ev *engineVolumes) recentMounters(ctx context.Context) ([]container.Summary, error) {
+	return ev.recent.get(ctx, ev.mounters)
 }
 
 // incomplete returns the names of the volumes that are being filled.
@@ -165,6 +192,7 @@ func (ev *engineVolumes) measure(ctx context.Context) map[string]uint64 {
 }
 
 func (ev *engineVolumes) changed() {
+	ev.recent.forget()
 	if ev.onChange != nil {
 		ev.onChange()
 	}

@@ -28,6 +28,7 @@ type eventWatcher struct {
 	answered   func(error) // Config.Answered
 	// volumesChanged is called when a named volume was created or removed, by whomever.
 	volumesChanged func()
+	mounters       *mounterCache
 
 	mu       sync.Mutex
 	watchers map[string]map[chan struct{}]struct{} // by task ID
@@ -82,6 +83,7 @@ func (w *eventWatcher) follow(ctx context.Context, connected func()) error {
 	// The engine answers before it subscribes. Asking for the last two seconds, too, closes that gap.
 	since := strconv.FormatInt(time.Now().Add(-2*time.Second).Unix(), 10)
 	messages, errs := w.engine.api.Events(ctx, events.ListOptions{Since: since, Filters: f})
+	defer w.mounters.follow()()
 	connected()
 	w.kick("")
 	for {
@@ -96,6 +98,8 @@ func (w *eventWatcher) follow(ctx context.Context, connected func()) error {
 }
 
 func (w *eventWatcher) handle(m events.Message) {
+	w.mounters.forget()
+
 	isVolume := m.Type == events.VolumeEventType
 	switch {
 	case isVolume && !randomName.MatchString(m.Actor.ID):
@@ -153,7 +157,7 @@ func (w *eventWatcher) reconcile(ctx context.Context, every time.Duration) {
 		if idle {
 			continue
 		}
-		list, _ := w.containers.list(ctx, "") // without it, each controller asks for itself
+		list, _ := w.containers.running(ctx) // without it, each controller asks for itself
 		now := wellTasks(list)
 		w.mu.Lock()
 		for id, watchers := range w.watchers {

@@ -87,9 +87,13 @@ func assemble(cfg Config) *Executor {
 	e.owner = identity{swarmID: cfg.SwarmID, nodeID: cfg.NodeID, hostname: cfg.Hostname}
 	e.engine = &engineClient{api: api, log: log, runtimeWhy: cfg.RuntimeWhy}
 	e.containers = &containers{engine: e.engine, owner: e.owner, log: log, beforeRemoval: cfg.BeforeRemoval}
+	e.engineVolumes = &engineVolumes{
+		api: api, owner: e.owner, log: log, beingFilled: cfg.Incomplete, onChange: cfg.VolumesChanged,
+	}
 	e.events = &eventWatcher{
 		engine: e.engine, containers: e.containers, log: log, answered: cfg.Answered,
-		volumesChanged: func() { e.engineVolumes.changed() },
+		volumesChanged: e.engineVolumes.changed,
+		mounters:       &e.engineVolumes.recent,
 		watchers:       map[string]map[chan struct{}]struct{}{},
 	}
 
@@ -109,9 +113,6 @@ func assemble(cfg Config) *Executor {
 	e.directories = &directories{file: filepath.Join(cfg.Dir, directoriesFile), log: cfg.Logger}
 	e.bindSources = &bindSources{engine: e.engine, helpers: e.helpers, directories: e.directories}
 	e.devices = &deviceReports{engine: e.engine, log: log}
-	e.engineVolumes = &engineVolumes{
-		api: api, owner: e.owner, log: log, beingFilled: cfg.Incomplete, onChange: cfg.VolumesChanged,
-	}
 	e.versions = &volumeVersions{
 		api: api, owner: e.owner, log: log, containers: e.containers, helpers: e.helpers,
 		engineVolumes: e.engineVolumes,

@@ -59,12 +59,16 @@ type volumeVersions struct {
 
 // inventory lists the engine's volumes, and matches them with the node's records of versions.
 func (vv *volumeVersions) inventory(ctx context.Context) (*inventory, error) {
+	return vv.inventoryWith(ctx, vv.engineVolumes.mounters)
+}
+
+func (vv *volumeVersions) inventoryWith(ctx context.Context, mounters listContainers) (*inventory, error) {
 	recorded, err := vv.records.Volumes()
 	if err != nil {
 		return nil, err
 	}
 	inv := &inventory{versions: map[string]*seed.Version{}}
-	if inv.volumes, inv.users, err = vv.engineVolumes.list(ctx); err != nil {
+	if inv.volumes, inv.users, err = vv.engineVolumes.list(ctx, mounters); err != nil {
 		return nil, err
 	}
 	for _, v := range inv.volumes {
@@ -120,9 +124,9 @@ func (vv *volumeVersions) withLocked(ctx context.Context, keys []seed.Key, do fu
 const settleTimeout = time.Minute
 
 // settledInventory returns an inventory after settling the volumes that need it. It is the periodic check of all
-// versions, and does not wait for volumes that a task has locked.
+// versions, and does not wait for volumes that a task has locked. Its users are only for reports.
 func (vv *volumeVersions) settledInventory(ctx context.Context) (*inventory, error) {
-	inv, err := vv.inventory(ctx)
+	inv, err := vv.inventoryWith(ctx, vv.engineVolumes.recentMounters)
 	if err != nil {
 		return nil, err
 	}
