@@ -173,6 +173,7 @@ func (l *lifecycle) ended(c *ctr, exit shim.Exit) {
 	c.lastHealth, c.health = c.health, nil
 	c.warning = ""
 	c.lostProcess = time.Time{}
+	c.launched.Store(nil) // it is large, and a stopped container rarely needs it
 	mayRestart := !c.removed && !c.Stopped && c.Pid != 0
 	again := mayRestart && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
 	c.restarting = again

@@ -117,7 +117,7 @@ type memoryGuard struct {
 func (g *memoryGuard) run(ctx context.Context) error {
 	for wait := time.Second; ctxtime.Sleep(ctx, wait) == nil; {
 		wait = ctxtime.UntilAligned(time.Second)
-		if g.table.isEmpty() {
+		if !g.table.anyRuns() {
 			continue
 		}
 		total, available := memory()
@@ -130,10 +130,21 @@ func (g *memoryGuard) run(ctx context.Context) error {
 	return nil
 }
 
-func (t *containerTable) isEmpty() bool {
+// anyRuns reports whether a container runs. It does not look at stopped ones again until something has changed.
+func (t *containerTable) anyRuns() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.all) == 0
+
+	if t.noneRuns {
+		return false
+	}
+	for _, c := range t.all {
+		if c.Running {
+			return true
+		}
+	}
+	t.noneRuns = true
+	return false
 }
 
 // free kills the container that uses the most memory above its reservation, if that would raise the available memory to

@@ -35,6 +35,8 @@ type containerTable struct {
 	// mu also guards the containers themselves, so that a part can find one, check its state and change it in one step.
 	mu  sync.Mutex
 	all map[string]*ctr
+	// noneRuns is set from when anyRuns has found that, until the next change.
+	noneRuns bool
 	// base ends with Engine.Run, and is nil before that.
 	base context.Context
 }
@@ -203,6 +205,7 @@ func (t *containerTable) change(c *ctr, f func()) {
 
 // changeLocked stores a change and wakes up those that wait for one.
 func (t *containerTable) changeLocked(c *ctr) {
+	t.noneRuns = false
 	if !c.removed {
 		if err := c.save(); err != nil {
 			t.log.Warn("store what is known of a container", "container", c.Name, "err", err)

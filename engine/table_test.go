@@ -34,3 +34,15 @@ func TestLoadInterruptedStart(t *testing.T) {
 		}
 	}
 }
+
+// The guard of the machine's memory rests beside stopped containers, and notices when one starts.
+func TestAnyRuns(t *testing.T) {
+	e := reopen(t, t.TempDir())
+	c, _ := withData(t, e)
+	for _, runs := range []bool{false, true, false, true} {
+		e.table.change(c, func() { c.Running = runs })
+		if first, second := e.table.anyRuns(), e.table.anyRuns(); first != runs || second != runs {
+			t.Errorf("anyRuns() = %v and then %v, want %v", first, second, runs)
+		}
+	}
+}
