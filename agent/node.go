@@ -201,7 +201,7 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 	g.Go(func() error { return serveMetrics(ctx, d.cfg, d.sockets, d.wasMember) })
 	g.Go(func() error { return d.runMemberships(ctx) })
 	g.Go(func() error { lag.Process.Run(ctx); return nil })
-	g.Go(func() error { return gcpolicy.TrimWhileIdle(ctx, processorTime, sandbox.TrimMemory) })
+	g.Go(func() error { return trimWhileIdle(ctx) })
 	err = g.Wait()
 	if errors.Is(err, leave.ErrDown) {
 		d.cfg.Logger.Info("node is down", "err", err)
@@ -212,6 +212,14 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 		}
 	}
 	return errors.Join(err, d.engine.Close())
+}
+
+// trimWhileIdle returns the memory that the process does not need, until ctx ends.
+func trimWhileIdle(ctx context.Context) error {
+	var slack gcpolicy.Slack
+	trimHeap := func() { slack.TrimIfGrown(sandbox.TrimHeap) }
+
+	return gcpolicy.TrimWhileIdle(ctx, processorTime, func() { sandbox.TrimMemoryWith(trimHeap) })
 }
 
 // runMemberships carries out one order after another, each of which runs a membership to its end. If the first one

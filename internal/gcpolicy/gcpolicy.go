@@ -4,7 +4,7 @@
 //	large indexes of snapshots   less garbage: CountIndex
 //	many open connections        less garbage: CountTraffic
 //	many requests to sites       more garbage, by a fixed amount: Ballast. The percentage applies to it, too
-//	an idle process              free memory goes back to the system: TrimWhileIdle
+//	an idle process              free memory goes back to the system: TrimWhileIdle and Slack
 package gcpolicy
 
 import (

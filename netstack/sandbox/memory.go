@@ -13,14 +13,22 @@ import (
 
 // TrimMemory returns memory to the system that an idle process does not need: the heap's free pages, and the pages of
 // the executable that only the start used. The page cache has those if they are needed again.
-func TrimMemory() {
+func TrimMemory() { TrimMemoryWith(TrimHeap) }
+
+// TrimMemoryWith is TrimMemory with another function in the place of TrimHeap.
+func TrimMemoryWith(trimHeap func()) {
 	smaps, _ := os.ReadFile("/proc/self/smaps") // without it the executable's pages stay
 	clean := cleanMappings(string(smaps))
-	runtime.GC() // the buffers in a sync.Pool outlive one collection
-	debug.FreeOSMemory()
+	trimHeap()
 	for _, m := range clean {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, m.addr, m.length, unix.MADV_DONTNEED)
 	}
+}
+
+// TrimHeap collects the garbage, and returns the heap's free pages to the system.
+func TrimHeap() {
+	runtime.GC() // the buffers in a sync.Pool outlive one collection
+	debug.FreeOSMemory()
 }
 
 type mapping struct{ addr, length uintptr }
