@@ -11,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -204,5 +206,41 @@ func TestSleepingStackKeepsItsData(t *testing.T) {
 		s.Pass(time.Minute)
 		wantFound(last)
 		second.Start()
+	})
+}
+
+// A sleeping stack is backed up and rehearsed without waking up. After a recovery, its next client finds its data.
+func TestSleepingStackIsRecovered(t *testing.T) {
+	Run(t, oneManager, func(s *Swarm) {
+		db := sleeping(Compose(Service("blog_db", 1)))
+		db.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "db", Target: "/data"}}
+		web := s.deploySleeper(db)
+		before := s.AwaitRunning("blog_db", 1)[0]
+		s.awaitPhase("blog_db", state.SleepAsleep)
+		s.Pass(time.Minute)
+
+		s.KeepBackups()
+		s.Pass(10 * time.Minute)
+		s.AwaitRest()
+		report := s.Leader().Rehearse()
+		if !report.Passed || !slices.ContainsFunc(report.Parts, func(p api.Part) bool { return p.Name == "db" }) {
+			s.Errorf("the rehearsal has not checked the volume: %+v", report)
+		}
+
+		s.PowerOff()
+		next := s.Recover(oneManager)
+		next.RemoveLostNodes()
+		next.Must(next.RestoreVolumes())
+		next.TakeOver()
+		next.Pass(time.Minute)
+		if sleep := next.View().Service(web).Sleep; sleep.Phase != state.SleepAsleep || !sleep.Woken.IsZero() {
+			s.Errorf("the stack has not slept through it all: %+v", sleep)
+		}
+
+		next.Must(next.Leader().visit(next.Context(), web, time.Second))
+		got, want := next.AwaitRunning("blog_db", 1)[0].Mount("/data").Found, before.Node.Read("db")
+		if got.Origin == "" || got != want {
+			s.Errorf("the database finds %+v, want %+v", got, want)
+		}
 	})
 }
