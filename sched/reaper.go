@@ -59,6 +59,8 @@ func (r *reaper) trim(k placeKey) {
 		return
 	}
 	r.dropWithdrawn(s.tasksIn(k.place))
+	r.dropEarlierSleeps(s, s.tasksIn(k.place))
+
 	tasks := s.tasksIn(k.place)
 	keep := r.b.history(s)
 	if keep < 0 || len(tasks) <= keep {
@@ -108,6 +110,28 @@ func (r *reaper) dropWithdrawn(tasks []*state.Task) {
 			r.draft.together()
 			r.draft.drop(t)
 		}
+	}
+}
+
+// dropEarlierSleeps keeps only the last of a place's tasks that a stop has ended, if the service sleeps. The others say
+// nothing, would push failures out of the history, and would multiply the memory that a sleeping stack takes.
+func (r *reaper) dropEarlierSleeps(s *serviceInfo, tasks []*state.Task) {
+	keepsAll := r.b.history(s) < 0
+	if s.service == nil || s.service.SleepAfter() == 0 || keepsAll {
+		return
+	}
+
+	var earlier *state.Task
+	for _, t := range tasks {
+		hasSlept := t.Stopped && t.Status.State == swarm.TaskStateShutdown
+		if !hasSlept {
+			continue
+		}
+		if earlier != nil && !s.attempted(earlier) {
+			r.draft.together()
+			r.draft.drop(earlier)
+		}
+		earlier = t
 	}
 }
 
