@@ -100,6 +100,7 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 	if err != nil {
 		return nil, err
 	}
+	hasTasks := len(tasks) > 0
 	tasks = slices.DeleteFunc(tasks, func(t swarm.Task) bool { return t.Status.State != swarm.TaskStateRunning })
 	slices.SortFunc(tasks, func(a, b swarm.Task) int {
 		return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.ID, b.ID))
@@ -137,7 +138,8 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 	if service.Spec.Labels[state.LabelStackState] == state.StackAsleep {
 		err = fmt.Errorf("stack %s is asleep: wake it with `meshswarm stack start %[1]s`", stack)
 	}
-	if MaySleep(service) {
+	isStarting := hasTasks && len(tasks) == 0
+	if MaySleep(service) || (isStarting && stack != "") {
 		err = asleepError{err, stack}
 	}
 	return nil, notRunningError{err}

@@ -18,9 +18,11 @@ import (
 // wakePoll is the time between two looks at a stack that wakes up.
 const wakePoll = 100 * time.Millisecond
 
-// MaySleep reports whether a service is asleep, or has an idle time of its own.
+// MaySleep reports whether a service is asleep, waits for its turn to start, or has an idle time of its own. The spec
+// does not show a time that an admin has set for a deployer.
 func MaySleep(s swarm.Service) bool {
-	return s.Spec.Labels[state.LabelSleep] != "" || s.Spec.Labels[state.LabelStackState] == state.StackAsleep
+	stackState := s.Spec.Labels[state.LabelStackState]
+	return s.Spec.Labels[state.LabelSleep] != "" || stackState == state.StackAsleep || stackState == state.StackStarting
 }
 
 // asleepError is part of the error for a service that may lack tasks only because its stack sleeps or wakes up.
