@@ -117,6 +117,8 @@ func (m *membership) buildWorker() (err error) {
 		Probe:          m.plane.Probe,
 		HasHealthCheck: m.executor.HasHealthCheck,
 		Leaderless:     &worker.Leaderless{Assignments: m.assignments.Get, UnnamedVolumes: m.executor.UnnamedVolumes},
+
+		PostgresIsStarting: m.plane.PostgresIsStarting,
 	})
 	return err
 }

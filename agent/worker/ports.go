@@ -90,13 +90,18 @@ func (r *runner) readiness(
 	want := t.Task.Readiness
 	all, err := r.w.cfg.Listeners(ctx, r.id)
 	missing := without(t.FormerPorts.Sites(t.ServiceLabels), want.Except)
+	var published []uint16
 	if waited < min(publishedWait, state.UpdateTimeout(t.ServiceLabels)/2) {
-		missing = append(missing, want.Published...)
+		published = want.Published
 	}
-	missing = without(missing, reachable(all))
+	missing = without(append(missing, published...), reachable(all))
 	if len(missing) > 0 {
 		return o, notListening(missing[0], all, err)
 	}
+	if lacks := r.postgresNotReady(ctx, t, published); !lacks.Empty() {
+		return o, lacks
+	}
+
 	o = r.observed(t, reachable(all))
 	sites := slices.DeleteFunc(r.awaitedSites(t), func(s sitespec.Site) bool {
 		return !slices.Contains(reachable(all), s.Port) // the site has been changed to a port in want.Except

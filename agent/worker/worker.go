@@ -50,6 +50,9 @@ type Config struct {
 	// Probe sends a task the request for a site, on the site's Port, and returns a state.ProbeResult's Failure. It has
 	// its own timeout, and is called concurrently. Optional: without it, tasks only have to listen.
 	Probe func(ctx context.Context, t state.AssignedTask, site sitespec.Site) (failure string)
+	// PostgresIsStarting reports whether the PostgreSQL server on a task's port says that it accepts no clients yet. It
+	// has its own timeout. Optional.
+	PostgresIsStarting func(ctx context.Context, t state.AssignedTask, port uint16) bool
 	// HasHealthCheck reports whether the container of a task runs, and has a health check. That replaces its
 	// probes, and makes it a server. Optional.
 	HasHealthCheck func(ctx context.Context, taskID string) (bool, error)

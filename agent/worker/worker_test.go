@@ -58,6 +58,8 @@ type node struct {
 	probe     func(context.Context, state.AssignedTask, sitespec.Site) string
 	checked   func(context.Context, string) (bool, error)
 
+	postgresIsStarting func(context.Context, state.AssignedTask, uint16) bool
+
 	mu      sync.Mutex
 	reports map[string][]swarm.TaskStatus
 }
@@ -90,7 +92,7 @@ func (n *node) start() {
 
 		Leaderless: n.leaderless,
 
-		Listeners: n.listeners, Probe: n.probe, HasHealthCheck: n.checked,
+		Listeners: n.listeners, Probe: n.probe, HasHealthCheck: n.checked, PostgresIsStarting: n.postgresIsStarting,
 	})
 	if err != nil {
 		n.t.Fatal(err)

@@ -20,6 +20,9 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
+// PostgresImage is Image under the name of a database server. Only Engine has it.
+const PostgresImage = "meshswarm-test/postgres:latest"
+
 // Engine is a container runtime in memory. Its containers do what their arguments say, like Image. It survives its
 // executors, as an engine survives restarts of the node.
 type Engine struct {
@@ -195,7 +198,7 @@ func (c *controller) Prepare(ctx context.Context) error {
 			return nil
 		}
 		s := c.t.Spec.ContainerSpec
-		if s.Image != Image {
+		if s.Image != Image && s.Image != PostgresImage {
 			return fmt.Errorf("image %s: not on this node and cannot be pulled: there is no registry", s.Image)
 		}
 		c.e.next++
