@@ -17,25 +17,48 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
 var (
-	crowd     = flag.Int("crowd", 200, "how many stacks BenchmarkSleepCrowd has; each tenth is a real one")
+	crowd     = flag.Int("crowd", 200, "how many stacks BenchmarkSleepCrowd has; each tenth is a wiki")
 	crowdTime = flag.Duration("crowd-time", 20*time.Minute, "how long their visitors come")
 )
 
-// crowdStack returns the file of the i-th stack. A real one has nginx and PostgreSQL, and the others BusyBox.
-func crowdStack(i int) (text, path string) {
-	const top = "x-sleep: 10s\nvolumes: {data: {}}\nservices:\n  web:"
-	if i%10 != 0 {
-		return top + server + siteOf(i, 8080) + "\n", "/passwd"
+// wiki is MediaWiki with MariaDB. SITE stands for the line with its site.
+const wiki = `
+x-sleep: 10s
+volumes: {settings: {}, data: {}}
+services:
+  web:
+    image: meshswarm-example/wiki:1
+    command: [sh, /mediawiki]
+    volumes: ["settings:/data"]
+    depends_on: {db: {condition: service_healthy}}
+    healthcheck: {test: [CMD, nc, 127.0.0.1, "80", -e, "true"], start_period: 5m, start_interval: 1s}SITE
+  db:
+    image: meshswarm-example/wiki:1
+    command: [sh, /mariadb]
+    volumes: ["data:/data"]
+    healthcheck: {test: [CMD, mariadb, -h, 127.0.0.1, -e, select 1], start_period: 5m, start_interval: 1s}
+`
+
+// crowdStack is a stack's file, the page that its visitors ask for, and a part of that page.
+type crowdStack struct{ file, path, text string }
+
+func isWiki(stack int) bool { return stack%10 == 0 }
+
+func newCrowdStack(i int) crowdStack {
+	if isWiki(i) { // the page's text is in the database
+		file := strings.Replace(wiki, "SITE", siteOf(i, 80), 1)
+		return crowdStack{file, "/index.php?title=Main_Page", "MediaWiki has been installed"}
 	}
-	return top + "\n    image: " + images.Nginx + "\n    depends_on: [db]" + siteOf(i, 80) + "\n" + postgres, "/"
+	return crowdStack{"x-sleep: 10s\nservices:\n  web:" + server + siteOf(i, 8080) + "\n", "/passwd", "root:x:0"}
 }
 
 // BenchmarkSleepCrowd has far more stacks on three nodes of 1 GiB than are awake at once. No request may fail.
 func BenchmarkSleepCrowd(b *testing.B) {
-	const nodes, visitors = 3, 5 // each stays as long as its last stack then stays awake
+	const nodes, visitors = 3, 6 // the stack that a visitor has left stays awake for most of the next visit
 	var machines []lab.SmallMachine
 	for range nodes {
 		machines = append(machines, lab.NewSmallMachine(b, 1<<30, 100))
@@ -58,16 +81,30 @@ func BenchmarkSleepCrowd(b *testing.B) {
 			}
 		})
 	}
+	var awake []float64
+	var mostMemory [nodes]float64
+	for range ctxtime.Ticks(ctx, 5*time.Second) {
+		states := m.On(1, "stack", "ls", "--format", "{{.State}}")
+		awake = append(awake, float64(*crowd-strings.Count(states, "asleep")))
+		for i, machine := range machines {
+			mostMemory[i] = max(mostMemory[i], machine.Usage().Memory)
+		}
+	}
 	all.Wait()
 
 	b.ReportMetric(float64(visits.requests), "requests")
-	b.ReportMetric(float64(len(visits.waits)), "visits")
-	b.ReportMetric(lab.Median(visits.waits), "s-median-wait")
-	b.ReportMetric(slices.Max(visits.waits), "s-longest-wait")
+	b.ReportMetric(lab.Median(awake), "awake")
+	for kind, waits := range map[string][]float64{"busybox": visits.busyBoxWaits, "wiki": visits.wikiWaits} {
+		if len(waits) == 0 {
+			b.Fatalf("no visitor has come to a %s", kind)
+		}
+		b.ReportMetric(float64(len(waits)), kind+"-visits")
+		b.ReportMetric(lab.Median(waits), kind+"-s-median")
+		b.ReportMetric(slices.Max(waits), kind+"-s-longest")
+	}
 	for i, machine := range machines {
-		usage := machine.Usage()
-		b.ReportMetric(usage.Memory/(1<<20), fmt.Sprint("MiB-node", i+1))
-		if usage.Kills > 0 {
+		b.ReportMetric(mostMemory[i]/(1<<20), fmt.Sprint("MiB-node", i+1))
+		if machine.Usage().Kills > 0 {
 			b.Errorf("node%d has run out of memory", i+1)
 		}
 	}
@@ -76,14 +113,13 @@ func BenchmarkSleepCrowd(b *testing.B) {
 func deployCrowd(b *testing.B, m *lab.Machines) {
 	builder := images.Builder{Dir: "bin/images", Out: b.Output()}
 	for _, n := range m.Nodes {
-		check(b, builder.Ensure(b.Context(), n.API, images.Shell, images.Nginx, images.Postgres))
+		check(b, builder.Ensure(b.Context(), n.API, images.Shell, images.Wiki))
 	}
 
 	var deploys errgroup.Group
 	deploys.SetLimit(12)
 	for i := range *crowd {
-		text, _ := crowdStack(i)
-		file := composeFile(b, text)
+		file := composeFile(b, newCrowdStack(i).file)
 		deploys.Go(func() error {
 			out, err := lab.Command(m.Binary, nil, "-H", m.Nodes[0].Host, "deploy", "--resolve-image", "never",
 				"--compose-file", file, fmt.Sprint("s", i))
@@ -100,7 +136,8 @@ func deployCrowd(b *testing.B, m *lab.Machines) {
 type visits struct {
 	mu       sync.Mutex
 	requests int
-	waits    []float64 // for the first response of each visit, in seconds
+	// The waits are for the first response of each visit, in seconds.
+	busyBoxWaits, wikiWaits []float64
 }
 
 // make sends a stack ten requests through a node, one each second.
@@ -113,19 +150,23 @@ func (v *visits) make(b *testing.B, m *lab.Machines, node, stack int) {
 			})
 		},
 	}
-	_, path := crowdStack(stack)
+	page := newCrowdStack(stack)
+	waits := &v.busyBoxWaits
+	if isWiki(stack) {
+		waits = &v.wikiWaits
+	}
 
 	for i := range 10 {
 		began := time.Now()
-		text, err := lab.FetchWith(transport, fmt.Sprintf("http://s%d.test%s", stack, path), patience)
-		if err != nil || strings.TrimSpace(text) == "" {
-			b.Errorf("stack %d at node%d answers %q, %v", stack, node, text, err)
+		text, err := lab.FetchWith(transport, fmt.Sprintf("http://s%d.test%s", stack, page.path), patience)
+		if err != nil || !strings.Contains(text, page.text) {
+			b.Errorf("stack %d at node%d answers %.300q, %v", stack, node, text, err)
 		}
 
 		v.mu.Lock()
 		v.requests++
 		if i == 0 {
-			v.waits = append(v.waits, time.Since(began).Seconds())
+			*waits = append(*waits, time.Since(began).Seconds())
 		}
 		v.mu.Unlock()
 		<-time.After(time.Second)

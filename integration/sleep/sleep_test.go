@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -38,6 +41,7 @@ func TestSleep(t *testing.T) {
 		{"a port wakes it", b.port},
 		{"another stack wakes it", b.vip},
 		{"clients come while it falls asleep", b.lastMoments},
+		{"its nodes are upgraded", b.upgrade},
 		{"commands wake it", b.commands},
 		{"stack stop and start", b.stopAndStart},
 	} {
@@ -121,6 +125,30 @@ func (b *blog) lastMoments(t *testing.T) {
 	}
 }
 
+func (b *blog) upgrade(t *testing.T) {
+	skiptest.NotInCI(t)
+	program, err := os.ReadFile(b.Binary)
+	check(t, err)
+	otherBuild := filepath.Join(t.TempDir(), "meshswarm")
+	check(t, os.WriteFile(otherBuild, append(program, 0), 0o755))
+
+	before := b.wokenAt(t)
+	b.Disturb()
+	b.On(t, 1, "upgrade", "--timeout", patience.String(), "--to", otherBuild)
+	if after := b.wokenAt(t); !after.Equal(before) {
+		t.Errorf("the upgrade has woken the stack at %v", after)
+	}
+
+	b.post(t, 2)
+}
+
+func (b *blog) wokenAt(t *testing.T) time.Time {
+	t.Helper()
+	stats, err := api.New(lab.Connect(t, b.Socket(1))).Stats(t.Context())
+	check(t, err)
+	return stats.Sleepers["blog"].Woken
+}
+
 func (b *blog) commands(t *testing.T) {
 	out := b.On(t, 1, "exec", "blog_web", "cat", "/data/posts")
 	if got := strings.Fields(out[max(strings.Index(out, "post0"), 0):]); !slices.Equal(got, b.posts) {
@@ -182,12 +210,12 @@ services:
 	}
 }
 
+// PostgreSQL listens before it accepts clients. SIGQUIT makes that time long, because each start has to recover.
 func TestPostgresWakes(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.Installed(t, "psql", "--version")
 	s := newSwarm(t, 2, images.Postgres)
-	s.deploy(t, "db", composeFile(t, "x-sleep: 1s\nvolumes: {data: {}}\nservices:\n"+postgres+
-		"    ports: [\"15432:5432\"]\n"))
+	s.deploy(t, "db", composeFile(t, "x-sleep: 1s\nvolumes: {data: {}}\nservices:\n"+postgres))
 
 	for i := range 5 {
 		s.awaitAsleep(t, "db")
@@ -199,11 +227,43 @@ func TestPostgresWakes(t *testing.T) {
 	}
 }
 
+// An SMTP client sends nothing until the server has greeted it, and does not try again.
+func TestPostfixWakes(t *testing.T) {
+	skiptest.NotInCI(t)
+	lab.Installed(t, "curl", "--version")
+	s := newSwarm(t, 2, images.Mail)
+	s.deploy(t, "mail", composeFile(t, `
+x-sleep: 1s
+services:
+  smtp:
+    image: meshswarm-example/mail:1
+    command: [sh, -c, "echo smtpd_tls_security_level = none >>/etc/postfix/main.cf; exec sh /postfix"]
+    ports: ["12525:25"]
+    deploy: {placement: {constraints: [node.hostname == node1]}}
+`))
+	message := filepath.Join(t.TempDir(), "message")
+	check(t, os.WriteFile(message, []byte("Subject: Wake up\r\n\r\nGood morning.\r\n"), 0o644))
+
+	for i := range 4 {
+		s.awaitAsleep(t, "mail")
+		out, err := lab.Command("curl", nil, "--verbose", "--no-progress-meter", "--noproxy", "*",
+			"--mail-from", "ada@example.com", "--mail-rcpt", "bob@example.org", "--upload-file", message,
+			"smtp://"+lab.Addr(1+i%2)+":12525")
+		if err != nil || !strings.Contains(out, "250 2.0.0 Ok: queued") {
+			t.Fatalf("curl: %v\n%s", err, out)
+		}
+	}
+	if got := s.listed(t, "mail"); !strings.Contains(got, "by a client of port 12525/tcp") {
+		t.Errorf("stack ls says %q, want that the port has woken it", got)
+	}
+}
+
 // postgres is the service db, with the volume data and no health check.
 const postgres = `  db:
     image: meshswarm-example/postgres:1
     user: postgres
-    stop_signal: SIGINT
+    stop_signal: SIGQUIT
+    ports: ["15432:5432"]
     volumes: ["data:/data"]
     command:
       - sh

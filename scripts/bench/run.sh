@@ -115,9 +115,10 @@ bench_sites() {
 bench_sleep() {
   scripts/setup.sh
   scripts/tools.sh wrk:wrk ip:iproute2 docker-compose
-  load_images shell nginx postgres
+  load_images shell nginx
 
   if [ "${ONLY:-}" = Crowd ]; then
+    make_images wiki
     measure sleep SleepCrowd 1 60m "$@"
     return
   fi
