@@ -4,4 +4,4 @@ package durable
 
 import "os"
 
-func file(f *os.File) error { return f.Sync() }
+func syncData(f *os.File) error { return f.Sync() }

@@ -94,6 +94,70 @@ func TestLaptopHasNoNode(t *testing.T) {
 	}
 }
 
+// TestOtherSystemsDefineTheirCalls: where a package has files for Linux, its other files call no function that only
+// those define.
+func TestOtherSystemsDefineTheirCalls(t *testing.T) {
+	for _, system := range []string{"darwin", "windows"} {
+		context := build.Default
+		context.GOOS = system
+		built, omitted := map[string]bool{}, map[string]bool{}
+		var portable []source
+
+		for _, s := range laptopSources(t, system) {
+			matches, err := context.MatchFile(filepath.Join(root, s.dir()), path.Base(s.path))
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			functions := omitted
+			if matches {
+				functions = built
+				portable = append(portable, s)
+			}
+			for _, d := range s.tree.Decls {
+				if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil {
+					functions[s.dir()+"."+f.Name.Name] = true
+				}
+			}
+		}
+
+		for _, s := range portable {
+			for _, name := range plainCalls(s.tree) {
+				if key := s.dir() + "." + name; omitted[key] && !built[key] {
+					t.Errorf("%s calls %s, which no file for %s defines", s.path, name, system)
+				}
+			}
+		}
+	}
+}
+
+// laptopSources returns the files of the project's packages in the binary for a system, whatever their constraints.
+func laptopSources(t *testing.T, system string) []source {
+	list := exec.Command("go", "list", "-e", "-deps", module+"/cmd/meshswarm")
+	list.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH=amd64", "GOPROXY=off")
+	out, err := list.Output()
+	if err != nil {
+		t.Fatalf("list the packages for %s: %v", system, err)
+	}
+
+	linked := strings.Fields(string(out))
+	return slices.DeleteFunc(sources(t), func(s source) bool {
+		return s.test() || !slices.Contains(linked, module+"/"+s.dir())
+	})
+}
+
+// plainCalls returns the names that a file calls without a package or a receiver.
+func plainCalls(file *ast.File) (names []string) {
+	for n := range ast.Preorder(file) {
+		if call, ok := n.(*ast.CallExpr); ok {
+			if name, ok := call.Fun.(*ast.Ident); ok {
+				names = append(names, name.Name)
+			}
+		}
+	}
+	return names
+}
+
 // addDeclared adds the top-level names of a file, like "syscall.Kill".
 func addDeclared(names map[string]bool, f *ast.File) {
 	ast.Inspect(f, func(n ast.Node) bool {
