@@ -86,7 +86,7 @@ func (s *Server) onNode(route *api.Route) httputils.APIFunc {
 		if vars["id"] == "self" {
 			return serveHere(ctx, w, r)
 		}
-		_, v, err := s.backend.View()
+		c, v, err := s.backend.View()
 		if st := s.cfg.Node.Status(); err != nil && (vars["id"] == st.Hostname || vars["id"] == st.NodeID) {
 			return serveHere(ctx, w, r) // a worker knows only itself
 		}
@@ -106,7 +106,7 @@ func (s *Server) onNode(route *api.Route) httputils.APIFunc {
 			return apierr.NotSupported("%s needs %s on node %s: run `meshswarm upgrade`", needed, needed.Release(),
 				n.Name())
 		default:
-			return proxyToNode(w, r, m.Dialer, n, route.MeshPath())
+			return proxyToNode(w, r, m.Dialer, c.Store(), n, route.MeshPath())
 		}
 	}
 }

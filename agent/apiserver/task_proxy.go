@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
 	"slices"
 	"strconv"
@@ -20,7 +18,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/manager/control"
-	"github.com/meshswarm/meshswarm/agent/rpc/meshport"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -61,7 +58,7 @@ var proxiedRequests = []string{
 
 // proxyTask serves a client of a manager: it finds the task, and passes the request to the task's node.
 func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-	_, v, err := s.backendFor(r).View()
+	c, v, err := s.backendFor(r).View()
 	if err != nil {
 		return err
 	}
@@ -88,36 +85,12 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 		r.URL.Path, r.URL.RawPath = path, ""
 		return s.serveTask(ctx, w, r)
 	}
-	return proxyToNode(w, r, m.Dialer, v.Node(t.NodeID), path)
+	return proxyToNode(w, r, m.Dialer, c.Store(), v.Node(t.NodeID), path)
 }
 
 // isStatsRequest reports whether a path below a task is one of those that `service stats` asks for.
 func isStatsRequest(path string) bool {
 	return strings.HasSuffix(path, "/_ping") || strings.HasSuffix(path, "/containers/task/stats")
-}
-
-// proxyToNode passes a request to another node.
-func proxyToNode(w http.ResponseWriter, r *http.Request, d Dialer, n *state.Node, path string) (failed error) {
-	if n == nil {
-		return apierr.NotFound("the task's node is gone")
-	}
-
-	transport := meshport.Client{Dial: d.DialNode}.To(r.Context(), n.ID)
-	p := &httputil.ReverseProxy{
-		Rewrite: func(pr *httputil.ProxyRequest) {
-			pr.Out.URL = &url.URL{Scheme: "http", Host: meshport.Host, Path: path, RawQuery: pr.In.URL.RawQuery}
-			pr.Out.Host = meshport.Host
-			endAtLength(pr.Out)
-		},
-		Transport: transport, FlushInterval: -1, ModifyResponse: ownHeaders,
-		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0), // the client sees a stream that breaks off
-		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
-			failed = apierr.Unavailable("%w", reason.Errorf("node %s does not answer: %w", n.Description.Hostname, err))
-		},
-	}
-	w.Header()[reason.Header] = nil // only the other node can say whether it marks its errors
-	p.ServeHTTP(w, r)
-	return failed
 }
 
 // TaskProxy serves the requests that managers pass to this node. The caller must admit only managers.

@@ -78,6 +78,11 @@ func (r fakeDialer) DialTask(ctx context.Context, task string, port uint16) (net
 // proxyLab returns the socket of a manager, and a task on a worker whose engine has one container and one exec.
 func proxyLab(t *testing.T) (socket string, taskID string) {
 	t.Helper()
+	return proxyLabIn(t, newFakeCluster(t))
+}
+
+func proxyLabIn(t *testing.T, fc *fakeCluster) (socket string, taskID string) {
+	t.Helper()
 	mux := http.NewServeMux()
 	answer := func(v any) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(v) }
@@ -88,7 +93,6 @@ func proxyLab(t *testing.T) (socket string, taskID string) {
 	mux.HandleFunc("GET /v1.41/exec/other/json", answer(container.ExecInspect{ContainerID: "beef"}))
 	mux.HandleFunc("POST /v1.41/exec/mine/start", func(w http.ResponseWriter, r *http.Request) { hijackEcho(t, w, r) })
 
-	fc := newFakeCluster(t)
 	task := &state.Task{
 		ID:           state.NewID(),
 		ServiceName:  "web",
