@@ -182,6 +182,8 @@ func (p *Program) DescribeError(err error) string {
 	case client.IsErrConnectionFailed(err) && errors.Is(err, fs.ErrPermission):
 		return fmt.Sprintf("no permission to use %s: it belongs to the account that started the node; run the "+
 			"command as that account", p.Address())
+	case client.IsErrConnectionFailed(err) && strings.HasPrefix(p.Address(), "ssh://"):
+		return fmt.Sprintf("the connection to the node at %s has broken: run the command again", p.Address())
 	case client.IsErrConnectionFailed(err) && p.Laptop:
 		return fmt.Sprintf("no meshswarm node answers at %s: name a machine (ssh://user@machine), an access file or "+
 			"a context", p.Address())
@@ -295,7 +297,13 @@ func (p *Program) Warn(warnings []string) {
 	}
 }
 
-// IncompleteError holds the error that stopped a deploy, and a text about the steps that were not carried out.
+// IsConnectionLost reports whether an error is that of the way to the node, and not the node's answer.
+func IsConnectionLost(err error) bool {
+	_, unreachable := errors.AsType[*unreachableError](err)
+	return unreachable || client.IsErrConnectionFailed(err)
+}
+
+// IncompleteError holds the error that stopped a deploy or a copy, and a text about what was not carried out.
 type IncompleteError struct {
 	Err       error
 	Remaining string

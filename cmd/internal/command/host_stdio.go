@@ -61,6 +61,10 @@ func (p *Program) DialStdioCommand() *cli.Command {
 			if err != nil && p.meansStoppedNode() {
 				return errors.New("the node is not running: run `meshswarm node add` with this address again")
 			}
+			if err != nil && p.NamesNode() {
+				return fmt.Errorf("no meshswarm node answers at %s there: start it, or correct the path of its "+
+					"socket, and log in as the account that runs it", p.Address())
+			}
 			if err != nil {
 				return fmt.Errorf("no meshswarm node answers at %s there: add the path of its socket to the "+
 					"address, and log in as the account that runs it", p.Address())

@@ -171,9 +171,18 @@ func (c *copier) download(ctx context.Context, from, to string) error {
 		content = renamed
 	}
 	if err := archive.CopyTo(content, source, to); err != nil {
-		return fmt.Errorf("write %s: %w", to, err)
+		return noteFragment(ctx, fmt.Errorf("write %s: %w", to, err), to)
 	}
 	return nil
+}
+
+// noteFragment adds to the error of a transfer that has broken off what that has left at its destination.
+func noteFragment(ctx context.Context, err error, to string) error {
+	brokeOff := ctx.Err() != nil || errors.Is(err, io.ErrUnexpectedEOF) || command.IsConnectionLost(err)
+	if err == nil || !brokeOff {
+		return err
+	}
+	return &command.IncompleteError{Err: err, Remaining: to + " may now be incomplete: run the command again"}
 }
 
 func (c *copier) upload(ctx context.Context, from, to string) error {
@@ -228,7 +237,7 @@ func (c *copier) upload(ctx context.Context, from, to string) error {
 	if errdefs.IsNotFound(err) {
 		return fmt.Errorf("%s has no directory %s", c.task, dir)
 	}
-	return err
+	return noteFragment(ctx, err, c.task+":"+to)
 }
 
 // fullReads fills each buffer. Otherwise each header and small file of an archive would travel by itself.

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"archive/tar"
 	"errors"
 	"io"
 	"net"
@@ -8,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/docker/docker/client"
@@ -94,5 +96,26 @@ func TestCopyIsCompressedOnlyBetweenMachines(t *testing.T) {
 		if got := <-asked; got != c.want {
 			t.Errorf("%s: the copy accepts the encodings %q, want %q", c.network, got, c.want)
 		}
+	}
+}
+
+func TestBrokenCopyNamesItsFragment(t *testing.T) {
+	t.Chdir(t.TempDir())
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Docker-Container-Path-Stat", "e30=") // {}
+		_ = tar.NewWriter(w).WriteHeader(&tar.Header{Name: "dump", Size: 100, Mode: 0o600})
+	}))
+	defer node.Close()
+	engine, err := client.NewClientWithOpts(client.WithHost("tcp://" + node.Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer engine.Close()
+	c := copier{p: &command.Program{}, engine: engine}
+
+	err = c.download(t.Context(), "/dump", "copy")
+
+	if want := "copy may now be incomplete"; err == nil || !strings.Contains(c.p.DescribeError(err), want) {
+		t.Errorf("half a download ends with %v, want %q", err, want)
 	}
 }
