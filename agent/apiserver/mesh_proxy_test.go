@@ -9,10 +9,11 @@ import (
 	"net/http"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 )
 
 func (c *fakeCluster) setWorker(t *testing.T, to swarm.NodeState) {
@@ -48,7 +49,7 @@ func TestStreamEndsWithItsNode(t *testing.T) {
 }
 
 func TestShortOutagesAreNoLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		const patience = time.Minute
 		fc := newFakeCluster(t)
 		lost := make(chan struct{})
