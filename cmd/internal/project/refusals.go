@@ -153,34 +153,6 @@ func (s *succession) buildOf(name, group string) string {
 	return name
 }
 
-// waysOut returns the two commands that make a file or a directory the same in the volume and in the checkout.
-func (s *succession) waysOut(name string) string {
-	use := s.uses[0]
-	for _, u := range s.uses {
-		if u.sees(name) && (!use.sees(name) || (use.ReadOnly && !u.ReadOnly)) {
-			use = u
-		}
-	}
-	inMount, _ := filepath.Rel(path.Clean(use.VolumeOptions.Subpath), name) // both are relative
-	at := path.Join(use.Target, filepath.ToSlash(inMount))
-
-	ours, theirs := fromHere(s.fileOf(name)), use.service+":"+at
-	content := ""
-	if isDir(ours) {
-		content = "/."
-	}
-	fetch := "meshswarm cp " + shellWord(theirs+content) + " " + shellWord(ours)
-	overwrite := "meshswarm cp -a " + shellWord(ours+content) + " " + shellWord(theirs)
-
-	if found, isChanged := s.have.Changed[name]; isChanged && found.Kind == "" {
-		fetch = "rm " + shellWord(ours)
-	}
-	if isMissing(ours) {
-		overwrite = "meshswarm exec " + use.service + " rm " + shellWord(at)
-	}
-	return fmt.Sprintf("to keep the task's version, run `%s`; to overwrite it, run `%s`", fetch, overwrite)
-}
-
 // fromHere returns a local path as a user would type it in the working directory.
 func fromHere(file string) string {
 	here, err := os.Getwd()
