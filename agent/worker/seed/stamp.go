@@ -3,7 +3,6 @@ package seed
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"io/fs"
 	"os"
 	"path"
 
@@ -13,7 +12,8 @@ import (
 )
 
 // The Record stays on its node, but extended attributes travel with a volume's files: in moves, snapshots and exports.
-// So each file of a seed is stamped with its hash, from which a node can rebuild the record.
+// So each file of a seed is stamped with its hash, from which a node can rebuild the record. For links, see
+// stamp_links.go.
 
 // stampAttribute has the file's hash, and the start of the hash of its path, so that a file which a task has copied or
 // renamed does not count as the seed's. Both are binary, so that they fit into an inode.
@@ -69,45 +69,63 @@ func stampedHash(root *os.Root, name, attribute string) string {
 	return hex.EncodeToString(value[:sha256.Size])
 }
 
-// Stamped returns the files that seeds have put into a volume without a record, as far as the caller may read them.
+// Stamped returns the entries that seeds have put into a volume without a record, as far as the caller may read them.
 func Stamped(dir string) Files {
 	files := Files{}
 	if root, err := os.OpenRoot(dir); err == nil {
-		_ = addStamped(files, root, top) // the others count as a task's
+		_ = addStamped(files, root, top, nil) // the others count as a task's
 		_ = root.Close()
 	}
 	return files
 }
 
-// addStamped adds the stamped files below a directory. A task may have changed them since, so they have no time.
-func addStamped(f Files, root *os.Root, dir string) error {
+// addStamped adds the stamped files and links below a directory, and the directories that they are in. A task may have
+// changed them since, so they have no time. next is the seed that is about to be merged, or nil.
+func addStamped(f Files, root *os.Root, dir string, next Files) error {
 	entries, err := readDirectory(root, dir)
 	if err != nil {
 		return err
 	}
+
+	links := readLinkStamps(root, dir)
 	for _, child := range entries {
 		name := path.Join(dir, child.Name())
-		if child.Type() == fs.ModeDir {
-			if err := addStamped(f, root, name); err != nil {
-				return err
-			}
-			continue
-		}
 		found, err := stat(root, name)
 		if err != nil {
 			return err
 		}
-		if found.Kind != File {
-			continue
+
+		before := len(f)
+		var e Entry
+		switch found.Kind {
+		case File:
+			e = stampedFile(root, name, found)
+		case Link:
+			e = links.entry(name, found, next[name])
+		case Directory:
+			if err := addStamped(f, root, name, next); err != nil {
+				return err
+			}
 		}
-		e := Entry{Kind: File, Hash: stampedHash(root, name, stampAttribute), Size: found.Size, Mode: found.Mode}
-		if e.Hash == "" {
-			e.Hash = stampedHash(root, name, untrackedAttribute)
-			e.Origin, e.Stray = projectfiles.Untracked, true
+		if len(f) > before { // a stamp covers the path, so the seed had this directory, too
+			e = found
 		}
-		if e.Hash != "" {
+		if e.Kind != "" {
 			f[name] = e
 		}
 	}
 	return nil
+}
+
+// stampedFile returns a file as a seed has written it, or the zero Entry if none has.
+func stampedFile(root *os.Root, name string, found Entry) Entry {
+	e := Entry{Kind: File, Hash: stampedHash(root, name, stampAttribute), Size: found.Size, Mode: found.Mode}
+	if e.Hash == "" {
+		e.Hash = stampedHash(root, name, untrackedAttribute)
+		e.Origin, e.Stray = projectfiles.Untracked, true
+	}
+	if e.Hash == "" {
+		return Entry{}
+	}
+	return e
 }

@@ -94,7 +94,7 @@ func (u Update) Apply(dir string, archive io.Reader) (Result, error) {
 	}
 	if len(m.Record.Files) == 0 && !m.Unused {
 		m.Record.Files = Files{}
-		if err := addStamped(m.Record.Files, root, top); err != nil {
+		if err := addStamped(m.Record.Files, root, top, m.Seed); err != nil {
 			return Result{}, fmt.Errorf("look for the files of earlier seeds: %w", err)
 		}
 	}
@@ -108,6 +108,7 @@ func (u Update) Apply(dir string, archive io.Reader) (Result, error) {
 	if err := m.writeAll(tar.NewReader(archive)); err != nil {
 		return Result{}, errors.Join(err, root.RemoveAll(staging))
 	}
+	m.stampLinks()
 	slices.Sort(m.result.Conflicts)
 	m.result.Conflicts = slices.Compact(m.result.Conflicts)
 	return m.result, unix.Syncfs(int(self.Fd()))
