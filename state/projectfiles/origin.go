@@ -45,7 +45,8 @@ type Terms struct {
 	// Incomplete is set if the volume may have leftovers that could not be carried. Otherwise, a seed lacks an
 	// untracked file only if a user has asked for its removal, or is rolling back to the time before it was sent.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// Removed has the ShortName of each leftover that a user has had removed, separated by spaces, the latest first.
+	// Removed has the ShortName of each untracked file that must not stay as a leftover, because a user has had it
+	// removed, or git has tracked it since. The names are separated by spaces, the latest first.
 	Removed string `json:"removed,omitempty"`
 	// Round tells seeds with the same files apart, so that a node merges them again.
 	Round int `json:"round,omitempty"`

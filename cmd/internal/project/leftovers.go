@@ -222,28 +222,66 @@ func (s *succession) trim(removed []string) projectfiles.Terms {
 // hasArrived reports whether the last seed has been merged into the volume.
 func (s *succession) hasArrived() bool { return s.last.id != "" && s.have.Version == s.last.id }
 
-// removedList returns Terms.Removed: the leftovers that this deploy removes, and those of earlier deploys, unless they
-// are in the volume again.
+// removedList returns Terms.Removed: the leftovers that this deploy removes, the files that git has taken over, and
+// those of earlier deploys, unless they are in the volume again as untracked files.
 func (s *succession) removedList(removed []string) string {
 	var names []string
 	for _, name := range removed[:min(len(removed), maxRemoved)] {
 		names = append(names, projectfiles.ShortName(name))
 	}
-	isBack := map[string]bool{}
+
 	inherited := strings.Fields(s.last.files[projectfiles.Top].Terms.Removed)
-	if len(inherited) > 0 {
-		s.setTerms(projectfiles.Terms{Removed: strings.Join(inherited, " ")})
-		added := projectfiles.NewMerge(s.have, s.files()).Changes().Added
-		for _, name := range slices.Concat(s.have.Sent.Names(), added) {
+	isBack := s.sentAgain(inherited)
+	inherited = slices.DeleteFunc(inherited, func(name string) bool { return isBack[name] })
+
+	others := slices.Concat(s.takenOver(), inherited)
+	room := max(0, maxInherited-len(names))
+	return strings.Join(append(names, others[:min(len(others), room)]...), " ")
+}
+
+// sentAgain returns the untracked files that the volume has or gets, although a seed has the list inherited.
+func (s *succession) sentAgain(inherited []string) projectfiles.ShortNames {
+	if len(inherited) == 0 {
+		return nil
+	}
+
+	s.setTerms(projectfiles.Terms{Removed: strings.Join(inherited, " ")})
+	want := s.files()
+	added := projectfiles.NewMerge(s.have, want).Changes().Added
+
+	isBack := projectfiles.ShortNames{}
+	for _, name := range slices.Concat(s.have.Sent.Names(), added) {
+		e, isWanted := want[name]
+		if !isWanted && s.hasArrived() { // otherwise, as after a restore, its removal is still to come
+			e = s.have.Sent[name]
+		}
+		if !e.IsTracked() {
 			isBack[projectfiles.ShortName(name)] = true
 		}
 	}
-	for _, name := range inherited {
-		if !isBack[name] && len(names) < maxInherited {
-			names = append(names, name)
+	return isBack
+}
+
+// takenOver returns the short names of the files that the last seed had as untracked, and that git has tracked since.
+// An older snapshot still has them as untracked, so its restore would turn a deleted one into a leftover.
+func (s *succession) takenOver() (names []string) {
+	want := s.files()
+	for _, name := range s.last.files.Names() {
+		if sent := s.last.files[name]; sent.IsTracked() || sent.Kind == projectfiles.Directory {
+			continue
+		}
+
+		e, isWanted := want[name]
+		isCommitted := isWanted && e.IsTracked()
+		if !isWanted {
+			_, stays := s.leftover(name)
+			isCommitted = !stays
+		}
+		if isCommitted {
+			names = append(names, projectfiles.ShortName(name))
 		}
 	}
-	return strings.Join(names, " ")
+	return names
 }
 
 // strays returns the untracked files that the volume has, and that the seed lacks without meaning to remove them.
