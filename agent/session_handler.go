@@ -64,6 +64,8 @@ func (h sessionHandler) Volumes(
 			func(v *volume.Volume) bool { return matchLabels(labels, v.Labels) })
 	case state.VolumesListStack, state.VolumesDiscard, state.VolumesDropUnchanged:
 		out, err = h.volumes.StackVolumes(ctx, req)
+	case state.VolumesCompare:
+		out.Volumes, err = h.volumes.CompareVolume(ctx, req.Name)
 	case state.VolumesRelease:
 		out.Users, err = h.clusterVolumes.Release(ctx, req.Name)
 	default:

@@ -161,9 +161,7 @@ func (p *Planner) change(volume string, f func(*state.VolumeSet) error) (state.O
 
 	s := found.Clone()
 	if s == nil {
-		return state.Op{}, notFound("the swarm has no copies of a volume " + volume + ": the label " +
-			state.LabelVolumeCopies + " of its service, or x-copies, switches them on; `meshswarm volume export` " +
-			"saves any volume")
+		return state.Op{}, p.whyNoSet(volume)
 	}
 	return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, f(s)
 }

@@ -82,9 +82,52 @@ func replayUntil(op state.Op, until time.Time) error {
 }
 
 func (r request) takeSnapshot() (any, error) {
+	r.awaitFirstSet()
+
 	return r.changeHolder("", func(p *volumeset.Planner, _ *state.Node) (state.Op, error) {
 		return p.Snapshot(r.object)
 	})
+}
+
+// firstSetTime is how long a request for a snapshot waits for a volume's set. A node of 0.6 notices a task's first
+// write only with its next report, which may be 20 seconds away.
+const firstSetTime = 30 * time.Second
+
+// awaitFirstSet waits for the set of a volume that is about to get one, as just after a task's first write.
+func (r request) awaitFirstSet() {
+	hasSet := func(v state.View) bool {
+		s, err := v.FindVolumeSet(r.object)
+		return s != nil || err != nil // there are several
+	}
+	if hasSet(r.view) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(r.Context(), firstSetTime)
+	defer cancel()
+
+	name, _ := state.SplitVolumeRef(r.object)
+	mayHaveData := func(n *state.Node) bool { return n.Answers() && r.mayHaveData(ctx, n, name) }
+	if !slices.ContainsFunc(sched.VolumePlanner(r.view, r.Now()).FutureHolders(r.object), mayHaveData) {
+		return
+	}
+
+	for !hasSet(r.cluster.Store().View()) {
+		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
+			return
+		}
+	}
+}
+
+// mayHaveData reports false if a node confirms that one of its volumes still has only its starting files. If it finds
+// a change instead, it reports that to the leader at once.
+func (r request) mayHaveData(ctx context.Context, n *state.Node, name string) bool {
+	if !n.Volume(name).Unchanged {
+		return true
+	}
+
+	answer, err := r.cluster.Volumes(ctx, n.ID, state.VolumeRequest{Do: state.VolumesCompare, Name: name})
+	return err != nil || len(answer.Volumes) > 0
 }
 
 func (r request) removeSnapshot() (any, error) { return r.withSnapshot((*volumeset.Planner).Drop) }

@@ -266,6 +266,15 @@ func (e *Executor) Publisher(ctx context.Context, protocol string, port uint16) 
 	return e.containers.publisher(ctx, protocol, port)
 }
 
+// CompareVolume implements state.VolumesCompare.
+func (e *Executor) CompareVolume(ctx context.Context, name string) ([]state.EngineVolume, error) {
+	isUnchanged, err := e.versions.compareNow(ctx, name)
+	if err != nil || isUnchanged {
+		return nil, err
+	}
+	return []state.EngineVolume{{Name: name}}, nil
+}
+
 // ForeignContainers lists the containers of other nodes' tasks, each task's before its sandbox.
 func (e *Executor) ForeignContainers(ctx context.Context) ([]ForeignContainer, error) {
 	return e.containers.foreign(ctx)

@@ -59,6 +59,21 @@ func (vv *volumeVersions) removeNamed(ctx context.Context, name string, force bo
 	})
 }
 
+// compareNow settles a volume without waiting for the periodic check, and reports whether it has only its seed.
+func (vv *volumeVersions) compareNow(ctx context.Context, name string) (isUnchanged bool, _ error) {
+	c, err := vv.named(ctx, name)
+	if c == nil {
+		return false, err
+	}
+
+	err = vv.withLocked(ctx, []seed.Key{c.Of}, func(inv *inventory) error {
+		now := inv.named(name)
+		isUnchanged = now != nil && now.HoldsNoData() && !now.Foreign
+		return nil
+	})
+	return isUnchanged, err
+}
+
 // locate implements Helpers.Locate.
 func (vv *volumeVersions) locate(
 	ctx context.Context, name string,

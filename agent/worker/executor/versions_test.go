@@ -178,6 +178,14 @@ func (s *stage) expectVolume(unchanged bool) {
 	})
 }
 
+// expectCompared has the node compare the volume now, which it lists only if it is changed.
+func (s *stage) expectCompared(listed int) {
+	s.Helper()
+	if found, err := s.e.CompareVolume(s.Context(), s.service); err != nil || len(found) != listed {
+		s.Errorf("the comparison lists %v (%v), want %d", found, err, listed)
+	}
+}
+
 // seeded mounts the service's volume at /app, or one file of it at /app.conf.
 func (s *stage) seeded(files, subpath string) func(*state.AssignedTask) {
 	return func(at *state.AssignedTask) {
@@ -212,8 +220,10 @@ func TestSeededVolume(t *testing.T) {
 		t.Errorf("the old version was not removed: %v", left)
 	}
 
+	s.expectCompared(0)
 	second.do("write", "/app/conf", "task")
 	second.do("write", "/app/upload", "picture")
+	s.expectCompared(1)
 	s.expectVolume(false)
 	third := s.prepare(s.seeded("code=3 conf=3", ""), "run")
 	third.expectStartFirst(false)
