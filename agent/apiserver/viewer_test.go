@@ -285,10 +285,18 @@ func TestAccessTable(t *testing.T) {
 		return users[who].do(t, method+" /v1.47"+strings.ReplaceAll(target, `"`, url.QueryEscape(`"`)), body)
 	}
 	refused := func(who, request string) {
-		before := asked.Load()
-		if code, text := send(who, request); code != http.StatusForbidden || asked.Load() != before {
-			t.Errorf("%s, %s: %d %s", who, request, code, text)
+		// The server's own loops ask the engine now and then, too. A request that reaches it does so each time.
+		for range 5 {
+			before := asked.Load()
+			if code, text := send(who, request); code != http.StatusForbidden {
+				t.Errorf("%s, %s: %d %s", who, request, code, text)
+				return
+			}
+			if asked.Load() == before {
+				return
+			}
 		}
+		t.Errorf("%s, %s is refused, but reaches the engine", who, request)
 	}
 	leaks := func(text string) bool { return strings.Contains(text, hidden) || strings.Contains(text, "aGlkZGVu") }
 	for _, row := range accessTable {
