@@ -24,6 +24,7 @@ var needs = []string{
 	module + "engine/landlock",
 	module + "engine/native",
 	module + "engine/native/supervisor",
+	module + "engine/owners",
 	module + "engine/shim",
 	module + "engine/userns",
 	module + "internal/ctxtime",
