@@ -98,7 +98,11 @@ func (cr *creator) checkRequest(cfg *container.Config, host *container.HostConfi
 	mode := host.NetworkMode
 	needsBridge := !mode.IsNone() && !mode.IsHost() && !mode.IsContainer()
 	if needsBridge && !cfg.NetworkDisabled {
-		return refuse("bridge networks", "use --network host, or an attachable network of the swarm")
+		what := "bridge networks"
+		if mode.IsUserDefined() {
+			what = fmt.Sprintf("network %q, and no bridge networks", mode)
+		}
+		return refuse(what, "use --network host, or an attachable network of the swarm")
 	}
 	if err := checkDevices(host); err != nil {
 		return err

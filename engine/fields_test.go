@@ -174,3 +174,10 @@ func TestRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestMistypedNetworkIsNamed(t *testing.T) {
+	err := new(creator).checkRequest(&container.Config{}, &container.HostConfig{NetworkMode: "bakend"})
+	if err == nil || !strings.Contains(err.Error(), `no network "bakend"`) {
+		t.Errorf("got %v, want an error that names the network", err)
+	}
+}
