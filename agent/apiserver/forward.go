@@ -272,18 +272,25 @@ func (f *forwarder) index(_ context.Context, w http.ResponseWriter, _ *http.Requ
 // any manager has acknowledged so far. Without a leader, the handler sees the store as it is.
 func (f *forwarder) caughtUp(next httputils.APIFunc) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-		if _, manager := f.node.Cluster(); manager && !isForwarded(ctx) {
-			ask, cancel := context.WithTimeout(ctx, managersTimeout)
-			defer cancel()
-			req, err := http.NewRequestWithContext(ask, api.RouteIndex.Method, api.RouteIndex.Path, http.NoBody)
-			if err != nil {
-				return err
-			}
-			if err := f.viaLeader(f.index)(ask, &listen.Buffer{}, req, nil); err != nil {
-				f.log.Debug("answered without the leader", "path", r.URL.Path, "err", err)
-			}
-		}
+		f.awaitLeadersChanges(ctx)
 		return next(ctx, w, r, vars)
+	}
+}
+
+// awaitLeadersChanges is the wait of caughtUp.
+func (f *forwarder) awaitLeadersChanges(ctx context.Context) {
+	if _, manager := f.node.Cluster(); !manager || isForwarded(ctx) {
+		return
+	}
+
+	ask, cancel := context.WithTimeout(ctx, managersTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ask, api.RouteIndex.Method, api.RouteIndex.Path, http.NoBody)
+	if err == nil {
+		err = f.viaLeader(f.index)(ask, &listen.Buffer{}, req, nil)
+	}
+	if err != nil {
+		f.log.Debug("answered without the leader", "err", err)
 	}
 }
 

@@ -7,13 +7,17 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func (c *fakeCluster) setWorker(t *testing.T, to swarm.NodeState) {
@@ -81,4 +85,46 @@ func TestShortOutagesAreNoLoss(t *testing.T) {
 			}
 		}
 	})
+}
+
+// lateReplica forwards a follower's requests, and lets its store catch up only when it has asked the leader.
+type lateReplica struct {
+	toLeader http.RoundTripper
+	catchUp  func()
+}
+
+func (l lateReplica) RoundTrip(r *http.Request) (*http.Response, error) {
+	l.catchUp()
+	return l.toLeader.RoundTrip(r)
+}
+
+// `meshswarm run` attaches to its task as soon as the leader calls that ready.
+func TestFollowerReachesTaskThatOnlyTheLeaderKnows(t *testing.T) {
+	leader, follower := newFakeCluster(t), newFakeCluster(t)
+	follower.self = testWorker
+	leaderServer, _ := start(t, Config{Node: managerNode(leader)})
+	forwarded := httptest.NewServer(leaderServer.Handler())
+	defer forwarded.Close()
+
+	id := state.NewID()
+	startTask := func(c *fakeCluster) {
+		c.apply(t, state.Op{Action: state.Create, Object: &state.Task{
+			ID: id, ServiceID: id, NodeID: testWorker, DesiredState: swarm.TaskStateRunning,
+			Status: swarm.TaskStatus{State: swarm.TaskStateRunning},
+		}})
+	}
+	startTask(leader)
+
+	node := managerNode(follower)
+	node.status.NodeID = testWorker
+	replica := lateReplica{&toServer{url: forwarded.URL}, sync.OnceFunc(func() { startTask(follower) })}
+	_, c := start(t, Config{
+		Node: node, Engine: startEngine(t, viewerEngine(new(atomic.Int32))),
+		Member: memberWith(Member{Forward: replica, Dialer: fakeDialer{task: id}}),
+	})
+
+	code, _, text := raw(t, socketOf(c), http.MethodGet, "/meshswarm/tasks/"+id+"/engine/containers/task/top", "")
+	if code != http.StatusOK {
+		t.Errorf("the follower answers %d %s, want 200", code, text)
+	}
 }

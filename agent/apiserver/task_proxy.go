@@ -58,7 +58,7 @@ var proxiedRequests = []string{
 
 // proxyTask serves a client of a manager: it finds the task, and passes the request to the task's node.
 func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-	c, v, err := s.backendFor(r).View()
+	c, err := s.backend.Manager()
 	if err != nil {
 		return err
 	}
@@ -66,26 +66,46 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	if m.Dialer == nil {
 		return apierr.NotSupported("reaching the containers of tasks is not supported yet")
 	}
-	t, err := control.FindTask(v, vars["id"])
+
+	t, node, err := s.startedTask(r, vars)
+	if err != nil { // the client has its news of the task from the leader
+		s.leader.awaitLeadersChanges(ctx)
+		t, node, err = s.startedTask(r, vars)
+	}
 	if err != nil {
 		return err
 	}
-	if callerOf(r).Role == access.Viewer && !isStatsRequest(vars["path"]) {
-		if err := control.CheckViewer(t); err != nil {
-			return err
-		}
-	}
-	started := t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateStarting
-	readyOneOff := t.OneOff && t.Status.State == swarm.TaskStateReady
-	if !started && !readyOneOff {
-		return apierr.Conflict("%w", reason.Errorf("task %s does not run: it is %s", t.ID, t.Status.State))
-	}
+
 	path := "/tasks/" + t.ID + "/" + vars["path"]
 	if t.NodeID == s.cfg.Node.Status().NodeID {
 		r.URL.Path, r.URL.RawPath = path, ""
 		return s.serveTask(ctx, w, r)
 	}
-	return proxyToNode(w, r, m.Dialer, c.Store(), v.Node(t.NodeID), path)
+	return proxyToNode(w, r, m.Dialer, c.Store(), node, path)
+}
+
+// startedTask returns the task of a request with its node, if the caller may reach it and it has a container.
+func (s *Server) startedTask(r *http.Request, vars map[string]string) (*state.Task, *state.Node, error) {
+	_, v, err := s.backendFor(r).View()
+	if err != nil {
+		return nil, nil, err
+	}
+	t, err := control.FindTask(v, vars["id"])
+	if err != nil {
+		return nil, nil, err
+	}
+	if callerOf(r).Role == access.Viewer && !isStatsRequest(vars["path"]) {
+		if err := control.CheckViewer(t); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	started := t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateStarting
+	readyOneOff := t.OneOff && t.Status.State == swarm.TaskStateReady
+	if !started && !readyOneOff {
+		return nil, nil, apierr.Conflict("%w", reason.Errorf("task %s does not run: it is %s", t.ID, t.Status.State))
+	}
+	return t, v.Node(t.NodeID), nil
 }
 
 // isStatsRequest reports whether a path below a task is one of those that `service stats` asks for.
