@@ -296,6 +296,24 @@ func TestClientsWaitForTheStart(t *testing.T) {
 		clear(w.usage.Causes)
 		w.want(2*idle, "awake awake")
 	})
+	for _, end := range []swarm.TaskState{swarm.TaskStateFailed, swarm.TaskStateRejected, swarm.TaskStateComplete} {
+		t.Run("until the scheduler has decided about a task that is "+string(end), func(t *testing.T) {
+			w := waking(t)
+			w.start("db", swarm.TaskStateRunning, 0)
+			w.start("web", end, 0)
+			w.want(0, "waking waking")
+
+			w.task("web", func(t *state.Task) { t.DesiredState = swarm.TaskStateShutdown }) // it gets no successor
+			w.want(0, "awake awake")
+		})
+	}
+	t.Run("not of a job that has completed", func(t *testing.T) {
+		w := waking(t)
+		w.start("web", swarm.TaskStateRunning, 0)
+		w.start("db", swarm.TaskStateComplete, 0)
+		w.task("db", func(t *state.Task) { t.DesiredState = swarm.TaskStateComplete })
+		w.want(0, "awake awake")
+	})
 	t.Run("for a limited time", func(t *testing.T) {
 		w := waking(t)
 		w.want(state.SleepWaking.Limit()-time.Second, "waking waking")

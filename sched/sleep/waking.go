@@ -90,12 +90,16 @@ func (st *stack) progress(s *state.Service) progress {
 	}
 	for _, t := range tasks {
 		isResumed := t.Stopped && t.Status.State != swarm.TaskStateComplete
+		isDone := t.DesiredState == swarm.TaskStateComplete && t.Status.State == swarm.TaskStateComplete
+		// A task that has just ended still should run, until the scheduler decides whether it gets a successor.
+		isOutstanding := t.ShouldRun() && !isDone
+
 		switch {
 		case t.ShouldRun() && t.Status.State == swarm.TaskStateRunning:
 			return started
 		case t.ShouldRun() && t.Crashes >= maxCrashes:
 			result = failed
-		case result != failed && (isLive(t) || isResumed):
+		case result != failed && (isOutstanding || isResumed):
 			result = starting
 		}
 	}
