@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/state"
@@ -13,7 +14,11 @@ func (s *scenario) stackCommand(f []string) {
 		s.depends(f[1], f[2:])
 		return
 	}
-	if f[0] != "stop" && f[0] != "start" {
+	if f[0] == "listened" {
+		s.listened(f[1], f[2])
+		return
+	}
+	if f[0] != "stop" && f[0] != "start" && f[0] != "wake" {
 		s.t.Fatalf("unknown command %q", f)
 	}
 	var ops []state.Op
@@ -22,9 +27,13 @@ func (s *scenario) stackCommand(f []string) {
 			continue
 		}
 		c := old.Clone()
-		c.Starting = f[0] == "start"
-		if !c.Starting {
-			c.Stopped = s.clock.Now()
+		switch f[0] {
+		case "stop":
+			c.Stop(s.clock.Now())
+		case "start":
+			c.Starting = true
+		case "wake": // a start for which clients wait
+			c.Start(state.Level, s.clock.Now(), "a client")
 		}
 		ops = append(ops, state.Op{Action: state.Update, Object: c, Expected: old.Modified})
 	}
@@ -45,4 +54,16 @@ func (s *scenario) depends(stack string, words []string) {
 		}})
 	}
 	s.apply(state.Op{Action: state.Create, Object: d})
+}
+
+// listened records a port for the stopped tasks of a service, as their nodes do.
+func (s *scenario) listened(service, port string) {
+	number, _ := strconv.Atoi(port)
+	v := s.store.View()
+
+	for _, old := range v.TasksByService(v.ServiceByName(service).ID) {
+		t := old.Clone()
+		t.Status.PortStatus = state.Observed{Listens: []uint16{uint16(number)}}.PortStatus()
+		s.apply(state.Op{Action: state.Update, Object: t, Expected: old.Modified})
+	}
 }

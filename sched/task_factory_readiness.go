@@ -21,6 +21,9 @@ func (tf *taskFactory) readiness(s *serviceInfo, p state.Place) *state.Readiness
 	if old := s.stoppedTask(p); old != nil && old.SpecVersion == s.versionFor(p) {
 		return s.readinessAfterStop(old)
 	}
+	if r := s.readinessWhileWaking(p); r != nil {
+		return r
+	}
 	if spec.Labels[state.LabelWeb] == "" && len(state.PublishedTCP(spec.EndpointSpec)) == 0 {
 		return nil
 	}
@@ -97,6 +100,21 @@ func (s *serviceInfo) readinessAfterStop(old *state.Task) *state.Readiness {
 		}
 	}
 	return r
+}
+
+// readinessWhileWaking is readiness for the next attempt of a start for which clients wait, or nil. Without the ports
+// of the last attempt, the new task would count as running at once, and the clients would be let in too early.
+func (s *serviceInfo) readinessWhileWaking(p state.Place) *state.Readiness {
+	tasks := s.tasksIn(p)
+	if s.service.Sleep.Phase != state.SleepWaking || len(tasks) == 0 {
+		return nil
+	}
+
+	last := tasks[len(tasks)-1]
+	if !endedItself(last) || last.SpecVersion != s.versionFor(p) {
+		return nil
+	}
+	return last.Readiness
 }
 
 // hadSite reports whether a site is older than the update in progress, if there is one.
