@@ -67,6 +67,70 @@ func TestRequestsWaitForASuccessor(t *testing.T) {
 	})
 }
 
+// The stop of a stack looks like that of an update. But its clients wait at the gate, until the start has an outcome.
+func TestHoldEndsWithAFailedStart(t *testing.T) {
+	t.Parallel()
+	const asleep, waking, closing = state.SleepAsleep, state.SleepWaking, state.SleepClosing
+
+	for name, c := range map[string]struct {
+		phases []state.SleepPhase // while no task serves
+		holds  bool
+	}{
+		"after sleep":               {[]state.SleepPhase{asleep, waking, ""}, false},
+		"after stack start":         {[]state.SleepPhase{waking, ""}, false},
+		"the node has missed it":    {[]state.SleepPhase{asleep, ""}, false},
+		"not during the start":      {[]state.SleepPhase{asleep, waking}, true},
+		"not if it has never slept": {[]state.SleepPhase{closing, ""}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.sites("s", "a.test:80")
+			n.task("s", "new", nil)
+			n.set("new", state.EndpointUp)
+			n.task("s", "old", nil)
+			n.set("old", state.EndpointDraining)
+			n.set("old", "")
+
+			for _, phase := range c.phases {
+				n.enter("s", phase)
+			}
+			n.set("new", "") // it crashes again
+
+			if holds := n.routes.Load().find("a.test", "/").pool.serving.Load().replacing; holds != c.holds {
+				t.Errorf("requests are held: %t, want %t", holds, c.holds)
+			}
+		})
+	}
+}
+
+// A node may learn of the end of a start together with the update that follows it.
+func TestUpdateRightAfterAStartHoldsRequests(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.sites("s", "a.test:80")
+	n.enter("s", state.SleepWaking)
+	n.task("s", "old", says("old"))
+
+	old := n.a.Endpoints["old"]
+	old.State = state.EndpointDraining
+	n.a.Endpoints["old"] = old
+	n.enter("s", "")
+
+	answer := n.held(t)
+	n.task("s", "new", says("new"))
+	if got := <-answer; got != "200 new / body" {
+		t.Error(got)
+	}
+}
+
+// enter assigns a phase of sleep to a service.
+func (n *node) enter(service string, phase state.SleepPhase) {
+	s := n.a.Services[service]
+	s.Sleep = &state.AssignedSleep{Phase: phase}
+	n.a.Services[service] = s
+	n.Assign(n.a)
+}
+
 // A route on standby gets no requests until the other service gives it up, whose requests are still answered.
 func TestRouteChangesItsService(t *testing.T) {
 	n := newNode(t)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 const (
@@ -42,6 +43,8 @@ type pool struct {
 	serving atomic.Pointer[serving]
 	// answered is when a task has last answered a request, in nanoseconds since processStart.
 	answered atomic.Int64
+	// awaitsStart is set while the service sleeps or wakes up. Only follow uses it.
+	awaitsStart bool
 }
 
 // processStart is the base for times that do not change with the clock.
@@ -98,6 +101,23 @@ func (p *pool) set(tasks []*task, others bool) {
 	if last != nil {
 		close(last.outdated)
 	}
+}
+
+// follow calls set, and ends the hold after a start that has failed. The stop of a stack begins a hold, as an update
+// does, but its clients have already waited at the gate. sleep may be nil. Calls must not overlap.
+func (p *pool) follow(tasks []*task, others bool, sleep *state.AssignedSleep) {
+	before, hasAwaited := p.serving.Load(), p.awaitsStart
+	p.awaitsStart = sleep != nil && (sleep.Phase == state.SleepAsleep || sleep.Phase == state.SleepWaking)
+	p.set(tasks, others)
+
+	startHasEnded := hasAwaited && !p.awaitsStart
+	if !startHasEnded || !before.replacing || len(tasks) > 0 {
+		return
+	}
+
+	last := p.serving.Load()
+	p.serving.Store(&serving{since: last.since, others: others, outdated: make(chan struct{})})
+	close(last.outdated)
 }
 
 // hold delays a request that finds no task, and reports whether it should look again.

@@ -92,7 +92,7 @@ func (s *Server) Assign(a state.Assignments) {
 				}
 			}
 			hasOthers := len(endpoints[site.service]) > len(serving)
-			site.pool.set(serving, hasOthers)
+			site.pool.follow(serving, hasOthers, a.Services[site.service].Sleep)
 		}
 	}
 	next.prepareGuards(a.Nodes)
