@@ -1,10 +1,12 @@
 package compose
 
 import (
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -23,10 +25,27 @@ func (l *load) readSleep() string {
 		return ""
 	}
 
-	if after, err := time.ParseDuration(text); err != nil || after < state.MinSleep {
-		l.errorAt([]string{sleepKey}, "%s: write a time of at least 1s with its unit, such as 15m or 2h, or %s",
-			sleepKey, neverSleep)
+	after, err := usertime.ParseAge(text)
+	if err != nil || after < state.MinSleep {
+		l.errorAt([]string{sleepKey},
+			"%s: write a time of at least 1s with its unit (s, m, h or d), such as 15m, or %s", sleepKey, neverSleep)
 		return ""
+	}
+
+	if strings.Contains(text, "d") {
+		return inHours(after) // the label has no days
+	}
+	return text
+}
+
+// inHours writes a time without minutes and seconds that are zero at its end, as in "24h".
+func inHours(d time.Duration) string {
+	text := d.String()
+	switch {
+	case d%time.Hour == 0:
+		return strings.TrimSuffix(text, "0m0s")
+	case d%time.Minute == 0:
+		return strings.TrimSuffix(text, "0s")
 	}
 	return text
 }

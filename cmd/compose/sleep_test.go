@@ -14,6 +14,11 @@ func TestSleep(t *testing.T) {
 	for _, c := range []struct{ top, service, want string }{
 		{"", "", "label "},
 		{"x-sleep: 15m", "", "label 15m"},
+		{"x-sleep: 1d", "", "label 24h"},
+		{"x-sleep: 1d12h30m", "", "label 36h30m"},
+		{"x-sleep: 1d10s", "", "label 24h0m10s"},
+		{"x-sleep: 0d", "", wrongTime},
+		{"x-sleep: 1w", "", wrongTime},
 		{"x-sleep: ${IDLE}", "", "label 2h"},
 		{"x-sleep: ${UNSET:-never}", "", "label "},
 		{"x-sleep: 15", "", wrongTime},
