@@ -60,7 +60,7 @@ func (w *switching) start(ctx context.Context) error {
 		return &command.IncompleteError{Err: err, Remaining: "The stack's other services are running."}
 	}
 	if !w.quiet {
-		fmt.Fprintf(w.p.Out, "Stack %s is running.\n", w.stack)
+		fmt.Fprintln(w.p.Out, starts.outcome(w.stack))
 	}
 	return nil
 }
@@ -85,6 +85,8 @@ type startWatch struct {
 	runningSince map[string]time.Time
 	// givenUp names the services with a task that had failed for good before the start.
 	givenUp []string
+	// isAsleep is set if the stack slept at the last look. Its idle time may be shorter than the watch.
+	isAsleep bool
 }
 
 func newStartWatch(tasks []swarm.Task) *startWatch {
@@ -93,6 +95,14 @@ func newStartWatch(tasks []swarm.Task) *startWatch {
 		w.earlier[t.ID] = true
 	}
 	return w
+}
+
+// outcome returns the last line of a start that has succeeded.
+func (w *startWatch) outcome(stack string) string {
+	if w.isAsleep {
+		return fmt.Sprintf("Stack %s has started, and is asleep again.", stack)
+	}
+	return fmt.Sprintf("Stack %s is running.", stack)
 }
 
 // leftFailed returns an error that names the services which the start has not brought back, or nil.
@@ -145,10 +155,12 @@ func isLastHook(t swarm.Task, tasks []swarm.Task) bool {
 
 // progress returns how far a service is. A new task has to keep running for a while. Jobs are not waited for.
 func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Time) progress {
+	w.isAsleep = s.Spec.Labels[state.LabelStackState] == state.StackAsleep
+
 	switch {
 	case s.Spec.Labels[state.LabelStackState] == state.StackStarting:
 		return progress{text: "waits for its dependencies"}
-	case s.Spec.Labels[state.LabelStackState] == state.StackAsleep: // only a stack that works falls asleep
+	case w.isAsleep: // only a stack that works falls asleep
 		return progress{text: "asleep again", done: true}
 	case state.Scheduled(&s.Spec):
 		return progress{text: "waits for its next run", done: true}

@@ -92,3 +92,19 @@ func TestStartLeavesAReplicaFailed(t *testing.T) {
 		}
 	}
 }
+
+func TestStartOutcome(t *testing.T) {
+	w := newStartWatch(nil)
+	for _, look := range []struct{ stackState, want string }{
+		{state.StackAsleep, "Stack app has started, and is asleep again."},
+		{"", "Stack app is running."},
+	} {
+		s := &swarm.Service{}
+		s.Spec.Labels = map[string]string{state.LabelStackState: look.stackState}
+
+		w.progress(s, nil, time.Now())
+		if got := w.outcome("app"); got != look.want {
+			t.Errorf("in the state %q: %q, want %q", look.stackState, got, look.want)
+		}
+	}
+}
