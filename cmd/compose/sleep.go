@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
+	"github.com/meshswarm/meshswarm/internal/usertime"
 	"github.com/meshswarm/meshswarm/state"
 )
 

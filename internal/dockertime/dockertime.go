@@ -1,5 +1,5 @@
 // Package dockertime reads the times in requests to Docker's Engine API. The command accepts more forms from its users
-// (cmd/internal/usertime).
+// (internal/usertime).
 package dockertime
 
 import (

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
+	"github.com/meshswarm/meshswarm/internal/usertime"
 )
 
 // expiry is the value of --expiry: a duration, which may be in days.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/docker/go-units"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
+	"github.com/meshswarm/meshswarm/internal/usertime"
 )
 
 // parseKeepLogs reads --keep-logs-for and --keep-logs-size.

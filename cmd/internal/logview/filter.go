@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/logs"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
+	"github.com/meshswarm/meshswarm/internal/usertime"
 )
 
 // Filter holds the flags that choose lines.

@@ -28,8 +28,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/logview"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
 	"github.com/meshswarm/meshswarm/internal/pointer"
+	"github.com/meshswarm/meshswarm/internal/usertime"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )

@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
+	"github.com/meshswarm/meshswarm/internal/usertime"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"

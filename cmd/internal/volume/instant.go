@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/usertime"
+	"github.com/meshswarm/meshswarm/internal/usertime"
 )
 
 // idleTolerance is how much earlier the state may be without a warning. An idle database records its state every 10 s.
