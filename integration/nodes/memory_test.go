@@ -12,7 +12,9 @@ import (
 
 // The memory limits of an idle node, in KiB.
 const (
-	maxAgentRSS       = 40 << 10
+	// After a trim, a manager maps about 40 MiB again within seconds, most of it pages of the program. Without a trim
+	// it has more than 50 MiB.
+	maxAgentRSS       = 44 << 10
 	maxAgentOwn       = 16 << 10
 	maxSandboxPrivate = 6 << 10
 	maxParentPrivate  = 6 << 10
