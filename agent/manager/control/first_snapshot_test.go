@@ -6,11 +6,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -64,7 +64,7 @@ func TestSnapshotJustAfterFirstWrite(t *testing.T) {
 		"the backup is off":         {isWritten: true, lacksBackup: true, refusal: "x-copies"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				w.runWithStartingFiles(&state.Backups{Volumes: !c.lacksBackup, Store: []byte("store")})
 
