@@ -36,7 +36,10 @@ import (
 // Command is the argument by which this program becomes the process in a container.
 const Command = "archive"
 
-const bufferSize = 1 << 20
+const (
+	bufferSize  = 1 << 20
+	ballastSize = 8 << 20
+)
 
 // Request is what the process does.
 type Request struct {
@@ -274,6 +277,12 @@ func read(name string, exclude []string, out io.Writer) error {
 	// The archive comes through a pipe, in which two goroutines take turns for each header and file. That is cheap only
 	// if they share a thread, and this goroutine may be locked to its own.
 	runtime.GOMAXPROCS(1)
+
+	// Package archive allocates 32 KiB for each file, so this small heap would be collected after every few dozen. The
+	// ballast allows as much more garbage, and its own pages are not used.
+	ballast := make([]byte, ballastSize)
+	defer runtime.KeepAlive(ballast)
+
 	copied := make(chan error)
 	go func() {
 		_, err := io.Copy(out, r)
