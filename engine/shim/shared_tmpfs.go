@@ -32,7 +32,7 @@ type SharedTmpfs struct {
 	Users string `json:"users"`
 }
 
-// mountShared mounts a volume's tmpfs: that of the other containers, or a new one if none of them runs.
+// mountShared mounts a volume's tmpfs: the one that other containers use, or a new one if none runs.
 func (s *shim) mountShared(v SharedTmpfs) error {
 	if err := os.MkdirAll(v.Users, 0o700); err != nil {
 		return err

@@ -122,7 +122,7 @@ func (s *snapshot) next(
 	return n
 }
 
-// service returns a service's statistics, also if it is dormant.
+// service returns a service's statistics, even if it is dormant.
 func (s *snapshot) service(id string) api.ServiceStats {
 	stats := s.services[id]
 	stats.ID = id

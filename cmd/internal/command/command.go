@@ -297,7 +297,7 @@ func (p *Program) Warn(warnings []string) {
 	}
 }
 
-// IsConnectionLost reports whether an error is that of the way to the node, and not the node's answer.
+// IsConnectionLost reports whether an error comes from the connection to the node, and not from the node.
 func IsConnectionLost(err error) bool {
 	_, unreachable := errors.AsType[*unreachableError](err)
 	return unreachable || client.IsErrConnectionFailed(err)
