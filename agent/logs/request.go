@@ -21,7 +21,7 @@ const (
 // Request is a line of the kind Requests. Its time is when the response ended. It has neither a query nor headers.
 // The line is searched as users see it, so it is plain text:
 //
-//	STATUS METHOD HOST/PATH dur=DURATION [task=ID] [reason=REASON] [client=ADDRESS bytes=NUMBER]
+//	STATUS METHOD HOST/PATH dur=DURATION [task=ID] [reason=REASON] [port=PORT] [client=ADDRESS bytes=NUMBER]
 //
 // Whatever a client has sent is written in printable ASCII without spaces, and with %XX for all other bytes.
 type Request struct {
@@ -33,6 +33,8 @@ type Request struct {
 	// Reason says why a status is 500 or more, or why the node has sent 403.
 	// docs/reference/sites.md lists the values.
 	Reason string
+	// Port is the one on which the task has refused the connection.
+	Port uint16
 	// Client and Bytes, the size of the response's body, are recorded only for a site with the option log.
 	Client string
 	Bytes  int64
@@ -59,6 +61,9 @@ func (r *Request) AppendLine(b []byte) []byte {
 	}
 	if r.Reason != "" {
 		b = appendEscaped(append(b, " reason="...), r.Reason, maxWord, ' ')
+	}
+	if r.Port != 0 {
+		b = strconv.AppendUint(append(b, " port="...), uint64(r.Port), 10)
 	}
 	if r.Client != "" {
 		b = appendEscaped(append(b, " client="...), r.Client, maxWord, ' ')
@@ -102,6 +107,10 @@ func ParseRequest(line []byte) (r Request, err error) {
 			r.Task = value
 		case "reason":
 			r.Reason = value
+		case "port":
+			var port uint64
+			port, err = strconv.ParseUint(value, 10, 16)
+			r.Port = uint16(port)
 		case "client":
 			r.Client = value
 		case "bytes":

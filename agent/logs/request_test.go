@@ -14,6 +14,9 @@ func TestRequestLines(t *testing.T) {
 			Status: 502, Method: "GET", Host: "a.test", Path: "/x", Duration: 1234 * time.Millisecond, Task: "t1",
 			Reason: "no-answer",
 		},
+		"502 GET a.test/ dur=0ms task=t1 reason=refused port=81": {
+			Status: 502, Method: "GET", Host: "a.test", Path: "/", Task: "t1", Reason: "refused", Port: 81,
+		},
 		"200 PUT a.test/ dur=0.3ms client=::1 bytes=7": {
 			Status: 200, Method: "PUT", Host: "a.test", Path: "/", Duration: 300 * time.Microsecond, Client: "::1",
 			Bytes: 7,

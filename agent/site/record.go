@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
 )
 
@@ -35,6 +36,9 @@ func (e *exchange) record() {
 	}
 	if e.task != nil {
 		r.Task = e.task.id
+		if e.reason == api.CauseRefused || e.reason == api.CauseStarting {
+			r.Port = e.task.addr.Port()
+		}
 	}
 	if e.site.Log {
 		r.Client, r.Bytes = e.clientAddr().String(), e.written

@@ -11,6 +11,7 @@ func TestRecords(t *testing.T) {
 	for name, c := range map[string]struct {
 		site, path string
 		noTask     bool
+		refuses    bool
 		want       string
 	}{
 		"a success": {site: "a.test:80", path: "/"},
@@ -22,6 +23,10 @@ func TestRecords(t *testing.T) {
 		},
 		"no task": {
 			site: "a.test:80", path: "/%1b%0a", noTask: true, want: "503 POST a.test/%1b%0a dur=0ms reason=no-task",
+		},
+		"a wrong port": {
+			site: "a.test:81", path: "/", refuses: true,
+			want: "502 POST a.test/ dur=3025ms task=t reason=starting port=81",
 		},
 		"a fixed status":   {site: "a.test,status=503", path: "/"},
 		"an unknown route": {site: "b.test:80,log", path: "/"},
@@ -51,7 +56,10 @@ func TestRecords(t *testing.T) {
 				service.Stack, service.Name = "shop", "shop_web"
 				n.a.Services["s"] = service
 				n.Assign(n.a)
-				if !c.noTask {
+				switch {
+				case c.refuses:
+					n.task("s", "t", nil)
+				case !c.noTask:
 					n.task("s", "t", reporting("t"))
 				}
 				n.do("POST", "https://a.test"+c.path, nil, "Cookie", "secret")

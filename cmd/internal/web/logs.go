@@ -88,6 +88,7 @@ type requestJSON struct {
 	Method, Host, Path         string
 	Duration                   float64 // in seconds
 	Task, Reason               string
+	Port                       uint16 `json:",omitempty"`
 	Client                     string `json:",omitempty"`
 	Bytes                      *int64 `json:",omitempty"`
 }
@@ -97,7 +98,7 @@ func appendJSON(to []byte, l logs.Line) []byte {
 	line := requestJSON{
 		Time: l.Time.UTC(), Node: l.Source.Node, Stack: l.Source.Stack, Service: l.Source.Service, Site: l.Source.Site,
 		Status: r.Status, Method: r.Method, Host: r.Host, Path: r.Path, Duration: r.Duration.Seconds(), Task: r.Task,
-		Reason: r.Reason, Client: r.Client,
+		Reason: r.Reason, Port: r.Port, Client: r.Client,
 	}
 	if r.Client != "" {
 		line.Bytes = &r.Bytes

@@ -146,10 +146,8 @@ export const t = {
     deploy: (number) => `deploy ${number}`, time: 'Time', status: 'Status', request: 'Request', entry: 'Entry node',
     milliseconds: (ms) => `${ms.toLocaleString('en')} ms`, noRequest: 'No failed request matches.',
     asOf: (time) => `(as of ${time})`, reversed: 'Since is later than Until.',
-    reasons: {
-      refused: "the task refused the connection on the site's port",
-      starting: "the task refused the connection on the site's port, and has not served yet",
-    },
+    refused: (port, isNew) =>
+      `the task refused the connection on port ${port}${isNew ? ', and has not served yet' : ''}`,
   },
   terminal: {
     task: 'Task', command: 'Command', open: 'Open terminal', close: 'Close terminal', reader: 'For a screen reader',

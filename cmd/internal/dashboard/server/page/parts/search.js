@@ -17,6 +17,7 @@ import { Table, numberColumn } from './table.js';
  * @property {number} Duration in nanoseconds
  * @property {string} Task
  * @property {string} Reason
+ * @property {number} Port on which the task has refused the connection, or 0
  */
 /**
  * @typedef {{Time: number, Service: string, Node: string, Slot: number, Deploy: number, Text: string, Gap?: boolean,
@@ -133,14 +134,14 @@ function LogLines({ lines, text }) {
 
 /** @typedef {Request & Line} Row */
 
-/** @type {Record<string, string>} */
-const reasons = t.search.reasons;
+/** @param {Row} r */
+const reason = (r) => (r.Port ? t.search.refused(r.Port, r.Reason === 'starting') : r.Reason);
 
 const requestColumns = [
   { title: t.search.time, value: (/** @type {Row} */ r) => stamp(r.Time) },
   { title: t.search.status, value: (/** @type {Row} */ r) => String(r.Status) },
   { title: t.search.request, value: (/** @type {Row} */ r) => `${r.Method} ${r.Host}${r.Path}` },
-  { title: t.column.reason, value: (/** @type {Row} */ r) => reasons[r.Reason] ?? r.Reason },
+  { title: t.column.reason, value: reason },
   { title: t.logs.task, value: (/** @type {Row} */ r) => r.Task.slice(0, 12) },
   { title: t.search.entry, value: (/** @type {Row} */ r) => r.Node },
   numberColumn(t.column.duration, (/** @type {Row} */ r) => r.Duration / 1e6, t.search.milliseconds),
