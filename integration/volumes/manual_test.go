@@ -43,6 +43,7 @@ var elsewhere = map[string]string{
 	"Cluster volumes in Compose files":     "TestClusterVolumes",
 	"Dump a database before each snapshot": "TestCommandBeforeSnapshot",
 	"Protect backups against deletion":     "a command of AWS",
+	"Restore one table":                    "TestTools in integration/operating",
 	"Return to a point in time":            "TestOperations in integration/replication",
 	"Verify that the backups restore":      "TestVerify",
 	"Back up the state to a file":          "integration/recovery",

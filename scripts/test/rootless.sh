@@ -15,7 +15,7 @@ cd "$(dirname "$0")/../.."
 # Neither the engine nor privileges matter to these tests of managers, the scheduler and certificates, or they belong to
 # the other kind.
 elsewhere='BadInput|Dashboard|Memory|MixedSwarm|Orchestration|Podman|RemovedNode|SecretDriver|Swarm|Upgrade'
-elsewhere+='|Access|ExternalCA|Managers|Roles|Trust'
+elsewhere+='|Access|ExternalCA|Managers|RabbitMQ|Roles|Trust'
 # scripts/test/dist.sh runs these without privileges and without an engine, with the installed package.
 elsewhere+='|Handover|MainJob'
 areas=(upgrade volumes services engines clients network builds)
@@ -49,8 +49,8 @@ scripts/release/build-last.sh >/dev/null
 # The accounts may not be able to read this checkout.
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-go run ./integration/internal/images/load -make meshswarm-example/shell:1
-cp -r --parents examples docs bin/released bin/images/shell.tar integration/builds/testdata "$dir"
+go run ./integration/internal/images/load -make meshswarm-example/{shell,applications}:1
+cp -r --parents examples docs bin/released bin/images/{shell,applications}.tar integration/builds/testdata "$dir"
 cp "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/bin/meshswarm"
 [ -z "$refuse" ] || CGO_ENABLED=0 go build -o "$dir/bin/closed" ./integration/internal/closed/run
 chmod -R go+rX "$dir"
