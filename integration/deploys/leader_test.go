@@ -225,6 +225,7 @@ services:
 	expect(t, l, "", versionsOf+"undone_worker", 0, "VERSION=1")
 	expect(t, l, "", outcomesOf+"undone", 0, "2:failed:undone", "1:succeeded:current")
 	shows(t, l, "status", "stack history undone")
+	expect(t, l, "", "stack rollback --dry-run undone 2", 0, "warning: deploy 2 has failed")
 }
 
 // testFailsUnwatched: a service that fails for good fails its deploy, although no command waits.

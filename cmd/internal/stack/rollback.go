@@ -117,6 +117,10 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	plan.whyRemoved = fmt.Sprintf("deploy %d did not have it", d.Number)
 	fmt.Fprintf(plan.p.Out, "Rollback of stack %s to deploy %d, of %s:\n", d.Stack, d.Number,
 		(&deployRow{d: *d}).Time())
+	if d.Outcome == state.DeployFailed {
+		plan.p.Warn([]string{fmt.Sprintf("warning: deploy %d has failed, and a rollback to it is not undone if it "+
+			"fails too", d.Number)})
+	}
 	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(d.Stack)})
 	if err != nil {
 		return err
