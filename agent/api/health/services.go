@@ -42,6 +42,8 @@ type tally struct {
 	ended, interrupted, troubled *swarm.Task
 	// repeats counts the short tasks that have succeeded lately, and were restarted for want of a restart policy.
 	repeats int
+	// finished counts the places whose last task has done its work, as a migration's has.
+	finished uint64
 	// resting has exited with code 0, and its successor does not run yet.
 	resting *swarm.Task
 	// stopping still runs, although it has been told to stop.
@@ -81,6 +83,9 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 				c.resting = t
 			}
 			worked[p] = true
+			if last && !lasting(t) {
+				c.finished++
+			}
 			if last && t.DesiredState == swarm.TaskStateShutdown && lasting(t) {
 				c.ended = t
 			} else if fresh && !last && looksLikeOneOff(t) {
@@ -114,6 +119,23 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 		}
 	}
 	return c
+}
+
+// FinishedReplicas returns how many of the replicas that a service lacks have done their work, and so are not missed.
+// tasks may include those of other services. Only the status of a replicated service counts these as desired.
+func FinishedReplicas(s *swarm.Service, tasks []swarm.Task) uint64 {
+	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
+	if s.Spec.Mode.Replicated == nil || status.RunningTasks >= status.DesiredTasks {
+		return 0
+	}
+
+	var replicas []*swarm.Task
+	for i := range tasks {
+		if t := &tasks[i]; t.ServiceID == s.ID && !state.IsHook(t) {
+			replicas = append(replicas, t)
+		}
+	}
+	return min(count(replicas, true, time.Time{}).finished, status.DesiredTasks-status.RunningTasks)
 }
 
 // lasting reports whether a task that has completed was meant to go on: it is no job's, and its policy restarts it

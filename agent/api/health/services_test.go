@@ -97,3 +97,42 @@ func TestPresentReason(t *testing.T) {
 		}
 	}
 }
+
+func TestFinishedReplicas(t *testing.T) {
+	completed := func(slot int, minutes time.Duration, condition swarm.RestartPolicyCondition) swarm.Task {
+		done := task(slot, swarm.TaskStateComplete, minutes, "")
+		done.DesiredState, done.Status.Timestamp = swarm.TaskStateShutdown, now
+		done.Spec.RestartPolicy = &swarm.RestartPolicy{Condition: condition}
+		return done
+	}
+	done := completed(1, 2, "on-failure")
+	ofOther := done
+	ofOther.ServiceID = "other"
+
+	for name, c := range map[string]struct {
+		running, desired uint64
+		tasks            []swarm.Task
+		want             uint64
+	}{
+		"a migration":             {0, 1, []swarm.Task{done}, 1},
+		"one of two":              {1, 2, []swarm.Task{done, task(2, swarm.TaskStateRunning, 2, "")}, 1},
+		"it runs again":           {0, 1, []swarm.Task{done, task(1, swarm.TaskStateStarting, 0, "")}, 0},
+		"it is restarted":         {0, 1, []swarm.Task{completed(1, 2, "any")}, 0},
+		"a server has ended":      {0, 1, []swarm.Task{completed(1, 600, "on-failure")}, 0},
+		"it has failed":           {0, 1, []swarm.Task{task(1, swarm.TaskStateFailed, 2, "exit 1")}, 0},
+		"its stack is stopped":    {0, 0, []swarm.Task{done}, 0},
+		"another service is done": {0, 1, []swarm.Task{ofOther}, 0},
+	} {
+		status := swarm.ServiceStatus{RunningTasks: c.running, DesiredTasks: c.desired}
+		s := swarm.Service{ID: "s", ServiceStatus: &status}
+		s.Spec.Mode.Global = &swarm.GlobalService{}
+		if got := FinishedReplicas(&s, c.tasks); got != 0 {
+			t.Errorf("%s: %d replicas of a global service have finished, want 0", name, got)
+		}
+
+		s.Spec.Mode = swarm.ServiceMode{Replicated: &swarm.ReplicatedService{}}
+		if got := FinishedReplicas(&s, c.tasks); got != c.want {
+			t.Errorf("%s: %d replicas have finished, want %d", name, got, c.want)
+		}
+	}
+}

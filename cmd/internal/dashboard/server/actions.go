@@ -174,15 +174,15 @@ func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request
 		d.OnLoaded = func(stack string) { _ = out.send(output{Stack: stack}) }
 		run = func(streams Streams) error { return s.cfg.Commands.Deploy(ctx, manager, d, streams) }
 	}
-	respond(out, a.Content, func(streams Streams) error { return s.withOutcome(a.Title, out, streams, run) })
+	respond(out, a.Content, func(streams Streams) error { return s.withOutcome(&a, out, streams, run) })
 }
 
-// withOutcome runs a command, and records how it ends unless title is empty.
-func (s *Server) withOutcome(title string, out *sender, streams Streams, run func(Streams) error) error {
+// withOutcome runs an action's command, and records how it ends unless the action has no title.
+func (s *Server) withOutcome(a *action, out *sender, streams Streams, run func(Streams) error) error {
 	end := func([]string, error) {}
-	if title != "" {
+	if a.Title != "" {
 		var id string
-		id, end = s.outcomes.begin(title)
+		id, end = s.outcomes.begin(a.Title)
 		_ = out.send(output{Outcome: id})
 	}
 
@@ -191,6 +191,10 @@ func (s *Server) withOutcome(title string, out *sender, streams Streams, run fun
 	err := run(streams)
 	if errors.Is(err, ErrPrinted) && messages.String() != "" {
 		err = errors.New(messages.String())
+	}
+	if err != nil { // the page has named the target, and its users know no daemon
+		why := strings.TrimPrefix(err.Error(), a.Target+": ")
+		err = errors.New(strings.ReplaceAll(why, "Error response from daemon: ", ""))
 	}
 
 	var notes []string

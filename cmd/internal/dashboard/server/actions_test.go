@@ -33,7 +33,8 @@ func TestActions(t *testing.T) {
 		`{"Do":"node.remove","Target":"fail"}`:                                `["node" "rm" "--" "fail"] it failed.`,
 		`{"Do":"stack.plan","Target":"a","Variables":"B=c","Content":"bmV3"}`: `<a>{a B=c false true} new.`,
 
-		`{"Do":"node.remove","Target":"printed"}`: `["node" "rm" "--" "printed"] too manytoo many.`,
+		`{"Do":"node.remove","Target":"printed"}`: `["node" "rm" "--" "printed"] ` +
+			`printed: Error response from daemon: too manytoo many.`,
 
 		`{"Do":"stack.deploy","Prune":true}`: `<from-file>{  true false} .`,
 		`{"Do":"swarm.leave","Target":"a"}`:  `there is no action "swarm.leave"`,

@@ -36,6 +36,8 @@ type nodeRow struct {
 type serviceRow struct {
 	ID, Name, Stack, Mode, Image string
 	Running, Desired, Completed  uint64
+	// Finished are the replicas that have done their work. They are no part of Desired.
+	Finished uint64 `json:",omitempty"`
 	// RunningImages is shown instead of Image while tasks run other images.
 	RunningImages string `json:",omitempty"`
 	// StackState is the service's state.LabelStackState.
@@ -110,6 +112,8 @@ func (o *objects) tables(old map[string]bool) snapshot {
 		"services": tableOf(o.services, func(s *swarm.Service) (string, any) {
 			row := newServiceRow(s)
 			row.RunningImages = health.RunningImages(s, o.tasks)
+			row.Finished = health.FinishedReplicas(s, o.tasks)
+			row.Desired -= row.Finished
 			if r, ok := o.runs[s.ID]; ok {
 				row.Runs = newRunsRow(s, r, o.tasks)
 			}

@@ -34,6 +34,8 @@ type safetyRow struct {
 	// milliseconds, and 0 if there is none.
 	Saved, Rehearsed int64
 	RehearsalError   string `json:",omitempty"`
+	// Unstarted names a database that the rehearsal has only read, and says why.
+	Unstarted string `json:",omitempty"`
 	// Losses has the greatest loss first.
 	Losses []lossRow `json:",omitempty"`
 	// Missing names the images and project files that a recovery would lack.
@@ -60,6 +62,7 @@ func newSafetyRow(nodes []swarm.Node, stats api.Stats, now time.Time) safetyRow 
 		Verdict:        verdictOf(stats, backups),
 		Rehearsed:      millis(stats.Verification.Last),
 		RehearsalError: stats.Verification.Err,
+		Unstarted:      stats.Verification.Unstarted,
 		Losses:         lossRows(backups),
 	}
 	if stats.Backups != nil {

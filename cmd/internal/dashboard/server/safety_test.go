@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 func TestSafetyRow(t *testing.T) {
@@ -30,10 +31,19 @@ func TestSafetyRow(t *testing.T) {
 		verdict verdict
 		losses  []lossRow
 		missing []string
+		// unstarted is the database that the rehearsal has only read.
+		unstarted string
 	}{
 		"rehearsed": {
 			change:  func(*health.Swarm, *state.VolumeSet) {},
 			verdict: verdictRehearsed, losses: []lossRow{usual},
+		},
+		"a database was only read": {
+			change: func(s *health.Swarm, _ *state.VolumeSet) {
+				which := reason.Public("volume db")
+				s.Stats.Verification.Unstarted, s.Stats.Verification.Reasons = which.String(), reason.TableOf(which)
+			},
+			verdict: verdictRehearsed, losses: []lossRow{usual}, unstarted: "volume db",
 		},
 		"no backup": {
 			change:  func(s *health.Swarm, _ *state.VolumeSet) { s.Stats = api.Stats{} },
@@ -117,6 +127,9 @@ func TestSafetyRow(t *testing.T) {
 
 			if got.Verdict != c.verdict {
 				t.Errorf("the verdict is %q, want %q", got.Verdict, c.verdict)
+			}
+			if got.Unstarted != c.unstarted {
+				t.Errorf("the rehearsal has only read %q, want %q", got.Unstarted, c.unstarted)
 			}
 			if diff := cmp.Diff(c.losses, got.Losses); diff != "" {
 				t.Errorf("losses (-want +got):\n%s", diff)

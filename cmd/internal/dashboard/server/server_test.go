@@ -89,7 +89,7 @@ func (echoCommands) Run(_ context.Context, _ *client.Client, args []string, s St
 	in, _ := io.ReadAll(s.In)
 	fmt.Fprintf(s.Out, "%q %s", args, in)
 	if strings.Contains(fmt.Sprint(args), "printed") {
-		fmt.Fprint(s.Err, "too many")
+		fmt.Fprint(s.Err, "printed: Error response from daemon: too many")
 		return ErrPrinted
 	}
 	if strings.Contains(fmt.Sprint(args), "fail") {

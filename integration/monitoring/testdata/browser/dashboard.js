@@ -204,6 +204,15 @@ const steps = {
     await visit('Overview');
   },
 
+  async 'a service that has done its work, by its name in the address'() {
+    await run('service', 'create', '--detach', '--name', 'migrate', '--no-resolve-image', '--restart-condition',
+      'on-failure', image, 'busybox', 'true');
+    await page.evaluate(() => (location.hash = '#/services/migrate'));
+    await see(/^1 completed$/, page.locator('.title'));
+    await run('service', 'rm', 'migrate');
+    await visit('Overview');
+  },
+
   async 'the history of a stack'() {
     await visit('Stacks', 'shop');
     await see(/succeeded|failed|in progress/, page.getByRole('row', { name: /^1 / }));

@@ -49,6 +49,21 @@ export async function useAsDeployer(page, image, inspect) {
   await plan('Deploy a stack', 'hostname: first');
   await press('Deploy this plan');
   await deployed(1);
+
+  // What is typed for a copy of the stack outlasts Back, and stays out of the stack's own form.
+  const [name, variables] = [page.getByLabel('Name of the stack'), page.getByLabel('Variables')];
+  const typed = async () => [await name.inputValue(), await variables.inputValue()];
+  await follow('Deploy again');
+  await variables.fill('STAGE=staging');
+  await name.fill('blog-2');
+  await visit('Stacks');
+  await page.goBack();
+  assert.deepEqual(await typed(), ['blog-2', 'STAGE=staging']);
+  await visit('Stacks', 'blog-1');
+  await follow('Deploy again');
+  assert.deepEqual(await typed(), ['blog-1', '']);
+  await visit('Stacks', 'blog-1');
+
   await plan('Deploy again', 'hostname: second');
   await press('Deploy this plan');
   await deployed(2);

@@ -19,7 +19,7 @@ export async function useSearch(page, entry, inspect) {
    * @param {Locator} wanted
    */
   async function search(text, wanted) {
-    await main.getByLabel('Text to find').fill(text);
+    await main.getByLabel('Exact phrase').fill(text);
     for (const deadline = Date.now() + 60_000; ; assert.ok(Date.now() < deadline, `no result for ${text}`)) {
       await main.getByRole('button', { name: 'Search', exact: true }).click();
       if (await wanted.first().waitFor({ timeout: 1000 }).then(() => true, () => false)) return;

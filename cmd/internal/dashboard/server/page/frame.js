@@ -56,10 +56,16 @@ export function Frame() {
     <main ref=${main}>
       <${Banner} />
       ${store.table('nodes').size
-        ? html`<${Guarded} key=${`${name}/${id}`} view=${view} id=${id} tab=${tab} />`
+        ? html`<${Guarded} key=${`${name}/${id}`} view=${view} id=${idOf(section, id)} tab=${tab} />`
         : html`<${Page} title=${t.link[linkState() === 'live' ? 'connecting' : linkState()]} />`}
       <${Confirmation} />
     </main>`;
+}
+
+// An address may have an object's name instead of its ID.
+function idOf(section, id) {
+  const rows = section?.rows?.() ?? [];
+  return (rows.find((row) => row.ID === id) ?? rows.find((row) => row.Name === id))?.ID ?? id;
 }
 
 // A mistake in one view leaves the others usable.

@@ -64,7 +64,7 @@ export const t = {
   },
   problems: {
     title: 'Needs attention', notes: 'Good to know', none: 'No problems found.', swarm: 'The swarm',
-    open: 'Open it here',
+    open: 'Open it here', volume: 'Volume ',
     all: (count) => `Show all ${count}`, severity: { error: 'Error', warning: 'Warning', info: 'Note' },
   },
   stats: {
@@ -95,6 +95,7 @@ export const t = {
     loss: (names, loss) => `${list(names)}: you would lose ${loss}.`, others: 'meshswarm status lists the others.',
     noData: 'No service keeps data.', noVolumes: 'None has an off-site copy.',
     never: 'None yet. Run meshswarm backup --verify.', passed: (when) => `Passed ${when}.`,
+    onlyRead: (when, which) => `Passed ${when}, but a database was only read, and not started: ${which}`,
     failed: (when, why) => `Failed ${when}: ${why}`,
   },
   traffic: {
@@ -138,9 +139,10 @@ export const t = {
     search: 'Search the log', task: 'Task', all: 'All tasks', follow: 'Follow', lines: 'Log lines',
     none: 'Nothing has been logged yet.', noMatch: 'No line matches.', again: (why) => `${why} Trying again…`,
     count: (count) => n(count, 'line'), save: 'Save', older: 'Show older lines',
+    full: (count) => `Only the last ${n(count, 'line')} are kept here. Search logs finds earlier ones.`,
   },
   search: {
-    text: 'Text to find', since: 'Since', until: 'Until', button: 'Search', busy: 'Searching…',
+    text: 'Exact phrase', since: 'Since', until: 'Until', button: 'Search', busy: 'Searching…',
     count: (count, more) => (more ? `The last ${n(count, 'result')}. Set Until for earlier ones.` : n(count, 'result')),
     task: ({ Service, Hook = '', Slot, Node }) => `${Service}${Hook || Slot ? `.${Hook || Slot}` : ''}@${Node}`,
     deploy: (number) => `deploy ${number}`, time: 'Time', status: 'Status', request: 'Request', entry: 'Entry node',

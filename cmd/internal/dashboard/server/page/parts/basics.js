@@ -84,10 +84,11 @@ export function NodeLink({ id }) {
 
 export const StackLink = ({ name }) => (name ? html`<a href=${to('stacks', name)}>${name}</a>` : '–');
 
-export const idleJob = (s) => s.Mode.endsWith('job') && !s.Desired;
+// A service that has done its work, such as a migration, is shown like a job.
+export const idleJob = (s) => !s.Desired && (s.Mode.endsWith('job') || s.Finished > 0);
 export const replicas = (s) => t.service.stack[s.StackState]
   ?? (idleJob(s) ? jobState(s) : t.service.running(s.Running, s.Desired));
-const jobState = (s) => (s.Runs ? lastRun(s.Runs) : t.service.completed(s.Completed));
+const jobState = (s) => (s.Runs ? lastRun(s.Runs) : t.service.completed(s.Finished ?? s.Completed));
 
 /**
  * The state of a scheduled job's newest run.

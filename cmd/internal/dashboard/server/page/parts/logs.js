@@ -103,6 +103,7 @@ export function Logs({ service }) {
         <button disabled=${!shown.length} onClick=${() => save(service.Name, shown)}>${t.logs.save}</button>
         <span class="muted end">${t.logs.count(shown.length)}</span>
       </div>
+      ${lines.length === maxLines && html`<p class="muted">${t.logs.full(maxLines)}</p>`}
       ${log.error && html`<p class="error">${t.logs.again(log.error)}</p>`}
       ${shown.length
         ? html`<${Lines} lines=${shown} words=${words} tasks=${tasks} following=${!held} follow=${follow} />`

@@ -28,7 +28,7 @@ export function Problems({ problems, linked }) {
         ${(all ? problems : problems.slice(0, few)).map((p) => html`
           <li>
             <${Badge} tone=${problemTone(p)}>${t.problems.severity[p.Severity]}<//>
-            <p>${name(p)} ${p.Text}</p>
+            <p>${p.Kind === 'volume' && t.problems.volume}${name(p)} ${p.Text}</p>
             ${mayRun(p.Command) && html`<code>${p.Command} ${tabLink(p)}</code>`}
           </li>`)}
       </ul>

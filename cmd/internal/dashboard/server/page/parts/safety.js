@@ -13,6 +13,7 @@ import { Badge, Card, Empty, Facts } from './basics.js';
  * @property {number} Saved
  * @property {number} Rehearsed
  * @property {string} [RehearsalError]
+ * @property {string} [Unstarted]
  * @property {{Loss: string, Volumes: string[]}[]} [Losses]
  * @property {string[]} [Missing]
  */
@@ -38,9 +39,10 @@ function losses({ Verdict, Losses = [] }) {
 }
 
 /** @param {Row} row */
-function rehearsal({ Rehearsed, RehearsalError }) {
+function rehearsal({ Rehearsed, RehearsalError, Unstarted }) {
   if (!Rehearsed) return t.safety.never;
-  return RehearsalError ? t.safety.failed(ago(Rehearsed), RehearsalError) : t.safety.passed(ago(Rehearsed));
+  if (RehearsalError) return t.safety.failed(ago(Rehearsed), RehearsalError);
+  return Unstarted ? t.safety.onlyRead(ago(Rehearsed), Unstarted) : t.safety.passed(ago(Rehearsed));
 }
 
 export function Safety() {

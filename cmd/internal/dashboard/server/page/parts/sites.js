@@ -4,7 +4,7 @@ import { t } from '../texts.js';
 import { rate, roundTrip } from '../format.js';
 import { to } from '../route.js';
 import * as swarm from '../model.js';
-import { Card, ServiceLink } from './basics.js';
+import { Card, Dot, ServiceLink } from './basics.js';
 import { Table, numberColumn } from './table.js';
 
 /**
@@ -33,7 +33,8 @@ const columns = (sites) => [
   {
     title: t.sites.service,
     value: (/** @type {Site} */ site) => swarm.service(site.ServiceID).Name,
-    show: (/** @type {Site} */ site) => html`<${ServiceLink} id=${site.ServiceID} />`,
+    show: (/** @type {Site} */ site) => html`
+      <${Dot} tone=${swarm.serviceTone(swarm.service(site.ServiceID))} said /> <${ServiceLink} id=${site.ServiceID} />`,
   },
   numberColumn(t.sites.requests, (/** @type {Site} */ site) => site.Requests, rate),
   numberColumn(t.sites.errors, (/** @type {Site} */ site) => site.Errors, rate, { show: errorRate }),

@@ -1,7 +1,7 @@
 // Deploys a Compose file, after its plan has been shown.
 import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
-import { go } from '../route.js';
+import { go, useParameter } from '../route.js';
 import { act, begin, pause, storage } from '../session.js';
 import * as swarm from '../model.js';
 import { Card, Checkbox, Empty, Page } from '../parts/basics.js';
@@ -20,8 +20,11 @@ addEventListener('pagehide', () => {
 // What this page has last deployed, by stack.
 const deployed = new Map();
 
-export function Deploy({ id: draftOf = '' }) {
-  const [form, setForm] = useState(drafts.get(draftOf) ?? { ...blank, ...deployed.get(draftOf), name: draftOf });
+export function Deploy({ id: origin = '' }) {
+  // A stack's form that gets another name is a copy with its own address, so "Deploy again" never opens it.
+  const [copy, setCopy] = useParameter('copy');
+  const draftOf = (isCopy) => (isCopy ? `copy of ${origin}` : origin);
+  const [form, setForm] = useState(drafts.get(draftOf(copy)) ?? { ...blank, ...deployed.get(origin), name: origin });
   // planned is the form that the printed plan belongs to. Any change of the form asks for a new plan.
   const [{ busy, printed, error, planned, stack: plannedStack }, setResult] = useState({});
   const result = useRef();
@@ -56,7 +59,7 @@ export function Deploy({ id: draftOf = '' }) {
   async function deploy() {
     const stack = plannedStack;
     if (!(await run('stack.deploy', t.deploy.title(stack)))) return;
-    drafts.delete(draftOf);
+    drafts.delete(draftOf(copy));
     deployed.set(stack, form);
 
     const exists = () => swarm.stacks().some((one) => one.Name === stack);
@@ -65,7 +68,16 @@ export function Deploy({ id: draftOf = '' }) {
     else setResult({});
   }
 
-  const change = (values) => setForm((now) => drafts.set(draftOf, { ...now, ...values }).get(draftOf));
+  function change(values) {
+    const isCopy = 'name' in values ? origin !== '' && values.name.trim() !== origin : Boolean(copy);
+    if (isCopy !== Boolean(copy)) {
+      drafts.delete(draftOf(copy));
+      setCopy(isCopy ? '1' : '');
+    }
+
+    const key = draftOf(isCopy);
+    setForm((now) => drafts.set(key, { ...now, ...values }).get(key));
+  }
   const bound = (key) => ({ value: form[key], spellcheck: false, onInput: (e) => change({ [key]: e.target.value }) });
   async function choose({ target: { files: [file] } }) {
     if (file?.size > maxFile) setResult({ error: t.confirm.tooLarge });
