@@ -22,7 +22,7 @@ import (
 // isPodman reports whether the engine is Podman.
 func (e *engine) isPodman(ctx context.Context) bool {
 	p, _ := e.ping(ctx) // an engine that is away fails the request itself
-	return p.podman
+	return p.podman != ""
 }
 
 // errPodmanNetwork is the answer for a container that would start in a network of Podman and in one of the swarm.

@@ -44,7 +44,8 @@ type engine struct {
 // pingResult has the engine's API version, the version of its builder, and its oldestVersion once that is known.
 type pingResult struct {
 	version, builder, oldest string
-	podman                   bool
+	// podman is Podman's own version, and "" for other engines.
+	podman string
 }
 
 func newEngine(c *client.Client, log *slog.Logger) *engine {
@@ -78,7 +79,7 @@ func (e *engine) ping(ctx context.Context) (pingResult, error) {
 	}
 	defer resp.Body.Close()
 	p = pingResult{version: resp.Header.Get("Api-Version"), builder: resp.Header.Get("Builder-Version")}
-	p.podman = resp.Header.Get("Libpod-Api-Version") != ""
+	p.podman = resp.Header.Get("Libpod-Api-Version")
 	if p.version == "" {
 		p.version = MinVersion // as Docker's client assumes
 	}

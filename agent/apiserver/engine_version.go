@@ -31,6 +31,10 @@ const multipleNetworksVersion = "1.44"
 // versionedOption is an option that needs an API version.
 type versionedOption struct{ name, since string }
 
+// podmanSince has the releases of Podman that apply an option, although they announce an API version without it. They
+// also report their own annotations, which a tool that replaces a container sends back.
+var podmanSince = map[string]string{"--annotation": "5.1"}
+
 // checkOptions rejects options that the client's API version has and the engine's does not.
 func (e *engine) checkOptions(ctx context.Context, version string, used []versionedOption) error {
 	if len(used) == 0 {
@@ -41,7 +45,9 @@ func (e *engine) checkOptions(ctx context.Context, version string, used []versio
 		return err
 	}
 	for _, o := range used {
-		if engineLacks(p, version, o.since) {
+		release, listed := podmanSince[o.name]
+		podmanApplies := listed && versions.GreaterThanOrEqualTo(p.podman, release)
+		if engineLacks(p, version, o.since) && !podmanApplies {
 			return apierr.Invalid("%q requires API version %s, but the Docker daemon API version is %s",
 				o.name, o.since, p.version)
 		}

@@ -115,3 +115,29 @@ func TestOlderEngine(t *testing.T) {
 		t.Errorf("a second network of that name: %s", got)
 	}
 }
+
+func TestAnnotationsInPodman(t *testing.T) {
+	for release, applies := range map[string]bool{"4.3.1": false, "5.0.3": false, "5.1.0": true, "5.4.2": true} {
+		t.Run(release, func(t *testing.T) {
+			mux := http.NewServeMux()
+			mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Api-Version", "1.41")
+				w.Header().Set("Libpod-Api-Version", release)
+			})
+			mux.HandleFunc("POST /v1.41/containers/create", func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusCreated)
+				_, _ = io.WriteString(w, `{"Id":"c1"}`)
+			})
+			_, c := start(t, Config{Node: managerNode(newFakeCluster(t)), Engine: startEngine(t, mux)})
+
+			host := &container.HostConfig{Annotations: map[string]string{"io.container.manager": "libpod"}}
+			_, err := c.ContainerCreate(t.Context(), &container.Config{Image: "i"}, host, nil, nil, "")
+
+			if !applies {
+				wantError(t, err, cerrdefs.IsInvalidArgument, `"--annotation" requires API version 1.43`)
+			} else if err != nil {
+				t.Errorf("the container is refused: %v", err)
+			}
+		})
+	}
+}
