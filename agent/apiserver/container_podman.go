@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"path"
 	"slices"
@@ -81,6 +82,19 @@ func (s *containerServer) joinInPodman(
 		return nil, err
 	}
 	return json.Marshal(request)
+}
+
+// unsetSwappiness corrects Podman's description of a container without memory settings, whose swappiness it gives as 0
+// instead of null. A copy that a tool creates from that description would not start with cgroup v2.
+func unsetSwappiness(described jsonObject) error {
+	var host jsonObject
+	if err := json.Unmarshal(described["HostConfig"], &host); err != nil {
+		return fmt.Errorf("decode the engine's answer: %w", err)
+	}
+	if string(host["MemorySwappiness"]) != "0" || string(host["Memory"]) != "0" {
+		return nil
+	}
+	return described.merge("HostConfig", map[string]any{"MemorySwappiness": nil})
 }
 
 // bindTarget returns the target of SOURCE:TARGET[:OPTIONS], or of TARGET alone.

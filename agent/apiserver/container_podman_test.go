@@ -39,6 +39,35 @@ func TestPodmanContainerHasThePathOfItsNetwork(t *testing.T) {
 	}
 }
 
+func TestSwappinessOfPodman(t *testing.T) {
+	for name, c := range map[string]struct {
+		podman             bool
+		memory, swappiness int64
+		shown              bool
+	}{
+		"Podman's default":      {podman: true},
+		"another value":         {podman: true, swappiness: 60, shown: true},
+		"beside a memory limit": {podman: true, memory: 1 << 30, shown: true},
+		"Docker":                {shown: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := &containerEngine{podman: c.podman}
+			e.made.HostConfig = &container.HostConfig{
+				Resources: container.Resources{Memory: c.memory, MemorySwappiness: &c.swappiness},
+			}
+			_, _, _, api := attachedNodeOn(t, e)
+
+			seen, err := api.ContainerInspect(t.Context(), "one")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if shown := seen.HostConfig.MemorySwappiness != nil; shown != c.shown {
+				t.Errorf("inspect shows a swappiness: %t, want %t", shown, c.shown)
+			}
+		})
+	}
+}
+
 func TestPodmanNetworkIsRefusedBesideTheSwarms(t *testing.T) {
 	a := state.AttachedContainer{Local: []state.AttachedNetwork{{Name: "backend"}}}
 	_, err := (&containerServer{}).joinInPodman(t.Context(), nil, &container.CreateRequest{}, a)

@@ -332,6 +332,11 @@ func (s *containerServer) inspectContainer(
 			return err
 		}
 	}
+	if s.engine.isPodman(ctx) {
+		if err := unsetSwappiness(raw); err != nil {
+			return err
+		}
+	}
 	w.Header().Set("Content-Type", "application/json")
 	return json.NewEncoder(w).Encode(raw)
 }
