@@ -18,7 +18,7 @@ import (
 const fileCount = 2000
 
 // smallFiles returns a directory with fileCount files.
-func smallFiles(t *testing.T) string {
+func smallFiles(t testing.TB) string {
 	dir := t.TempDir()
 	for i := range fileCount {
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), []byte("small"), 0o644); err != nil {
@@ -28,45 +28,61 @@ func smallFiles(t *testing.T) string {
 	return dir
 }
 
-// A copy in the container's mount namespace has a goroutine that is locked to its thread. That thread must not be woken
-// for each file.
-func TestSmallFilesNeedFewThreadSwitches(t *testing.T) {
-	from := smallFiles(t)
+// A copy in the container's mount namespace has a goroutine that is locked to its thread. That thread should not be
+// woken for each file, so expect fewer than two switches per file. Waits for a busy disk count as switches too.
+func BenchmarkSmallFiles(b *testing.B) {
+	read := Request{Do: Read, Path: smallFiles(b)}
+	answer, _ := copyInNamespace(b, read, nil)
+	_, archive, _ := bytes.Cut(answer, []byte("\n"))
 
-	var archive []byte
-	for _, r := range []Request{{Do: Read, Path: from}, {Do: Write, Path: t.TempDir()}} {
-		r.Root = "/"
-		r.Namespace = "/proc/self/ns/mnt"
-		args, err := r.Args()
-		if err != nil {
-			t.Fatal(err)
+	measure := func(b *testing.B, run func() int64) {
+		var switches int64
+		for b.Loop() {
+			switches += run()
 		}
-
-		var out, failure bytes.Buffer
-		cmd := exec.Command("/proc/self/exe", args...)
-		cmd.Stdin = bytes.NewReader(archive)
-		cmd.Stdout = &out
-		cmd.Stderr = &failure
-		cmd.Env = []string{"GORACE=atexit_sleep_ms=0"}
-		cmd.SysProcAttr = &syscall.SysProcAttr{
-			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
-			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		}
-		if err := cmd.Start(); err != nil {
-			skiptest.Lacks(t, "needs user namespaces: %v", err)
-		}
-		if err := cmd.Wait(); err != nil {
-			t.Fatalf("%s: %v: %s", r.Do, err, &failure)
-		}
-
-		switches := cmd.ProcessState.SysUsage().(*syscall.Rusage).Nvcsw
-		t.Log(r.Do, switches, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())
-		if switches > 2*fileCount {
-			t.Errorf("%s of %d files has switched threads %d times, want at most twice each", r.Do, fileCount, switches)
-		}
-		_, archive, _ = bytes.Cut(out.Bytes(), []byte("\n"))
+		b.ReportMetric(float64(switches)/float64(b.N*fileCount), "switches/file")
 	}
+	b.Run("read", func(b *testing.B) {
+		measure(b, func() int64 {
+			_, switches := copyInNamespace(b, read, nil)
+			return switches
+		})
+	})
+	b.Run("write", func(b *testing.B) {
+		measure(b, func() int64 {
+			_, switches := copyInNamespace(b, Request{Do: Write, Path: b.TempDir()}, archive)
+			return switches
+		})
+	})
+}
+
+// copyInNamespace carries out a request in a process of its own, and returns its output and its thread switches.
+func copyInNamespace(b *testing.B, r Request, input []byte) (output []byte, switches int64) {
+	r.Root = "/"
+	r.Namespace = "/proc/self/ns/mnt"
+	args, err := r.Args()
+	if err != nil {
+		b.Fatal(err)
+	}
+
+	var out, failure bytes.Buffer
+	cmd := exec.Command("/proc/self/exe", args...)
+	cmd.Stdin = bytes.NewReader(input)
+	cmd.Stdout = &out
+	cmd.Stderr = &failure
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
+		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
+		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+	}
+	if err := cmd.Start(); err != nil {
+		skiptest.Lacks(b, "needs user namespaces: %v", err)
+	}
+	if err := cmd.Wait(); err != nil {
+		b.Fatalf("%s: %v: %s", r.Do, err, &failure)
+	}
+
+	return out.Bytes(), int64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Nvcsw)
 }
 
 // countedFile counts its writes. Like a file, it has ReadFrom.
