@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // needsSettling reports whether the periodic check has anything to do for a version: compare it with its seed, remove
@@ -28,7 +29,7 @@ func (vv *volumeVersions) needsSettling(inv *inventory, c *seed.Version) bool {
 		return !c.Running || vv.guard.isLookDue(c.Volume)
 	}
 	all := inv.of(c.Of)
-	isObsolete := slices.Contains(all.Obsolete(), c) && vv.isFree(inv, c)
+	isObsolete := slices.Contains(all.Obsolete(), c) && vv.isAbandoned(inv, c)
 	adoptionEnds := c.Adopted && !c.Running
 	return isObsolete || slices.Contains(all.Forks(), c) || adoptionEnds
 }
@@ -36,6 +37,14 @@ func (vv *volumeVersions) needsSettling(inv *inventory, c *seed.Version) bool {
 // isFree reports whether no container mounts a version, and no task has claimed it.
 func (vv *volumeVersions) isFree(inv *inventory, c *seed.Version) bool {
 	return len(inv.users[c.Volume]) == 0 && !vv.guard.isClaimed(c.Volume)
+}
+
+// isAbandoned reports whether nobody waits for an obsolete version. The claims of another node on the same engine are
+// unknown, and it may be about to fill a version that it has created.
+func (vv *volumeVersions) isAbandoned(inv *inventory, c *seed.Version) bool {
+	creator := c.Labels[state.LabelNode]
+	isOfAnotherNode := c.Foreign && creator != "" && creator != vv.owner.nodeID
+	return !isOfAnotherNode && vv.isFree(inv, c)
 }
 
 // settle finds out which versions of a locked volume tasks have changed. It then sets forks aside, and removes the
@@ -65,7 +74,7 @@ func (vv *volumeVersions) settle(ctx context.Context, inv *inventory, key seed.K
 		}
 	}
 	for _, c := range inv.of(key).Obsolete() {
-		if !vv.isFree(inv, c) {
+		if !vv.isAbandoned(inv, c) {
 			continue
 		}
 		if err := vv.dispose(ctx, inv, c); err != nil {

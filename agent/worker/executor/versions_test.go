@@ -277,6 +277,27 @@ func TestRestoredOlderSeed(t *testing.T) {
 	s.expectVolume(true)
 }
 
+// Another node on the engine, with the same host name, has created a version and is about to fill it.
+func TestVersionOfAnotherNodeStays(t *testing.T) {
+	skiptest.NotInCI(t)
+	s := newStage(t, nil)
+	s.start(s.seeded("code=1", ""), "run")
+	_, err := s.n.api.VolumeCreate(t.Context(), volume.CreateOptions{
+		Name: s.service + ".copy-12345678",
+		Labels: map[string]string{
+			state.LabelSeeded: "true", state.LabelService: s.service,
+			state.LabelHost: s.n.cfg.Hostname, state.LabelNode: state.NewID(),
+		},
+	})
+	s.must(err)
+
+	s.expectCompared(0)
+
+	if left := s.engineVolumes(t.Context()); len(left) != 2 {
+		t.Errorf("the engine has the versions %v, want both", left)
+	}
+}
+
 // An unchanged volume is not made again from a seed that could not carry its leftovers.
 func TestLeftoverStaysInUnchangedVolume(t *testing.T) {
 	skiptest.NotInCI(t)
