@@ -26,7 +26,6 @@ type blog struct {
 
 // TestSleep runs its steps in order, and ends at the first that fails. Each begins while the stack sleeps.
 func TestSleep(t *testing.T) {
-	lab.OnlyOnce(t)
 	b := &blog{swarm: newSwarm(t, 2, images.Shell)}
 	b.On(t, 1, "network", "create", "--driver", "overlay", "shared")
 	b.Deploy(t, "--detach", "--name", "other", "--network", "shared", "--init", "--no-resolve-image",

@@ -22,7 +22,6 @@ import (
 // restore to its end, and a request for another node is refused.
 func TestInterruptedRestore(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	c := counting{Machines: lab.NewMachinesWithEngines(t, 3), volume: "data"}
 	c.loseLargeVolume(t)
 	restore := []string{"volume", "restore", c.volume, "--node", "node3"}
