@@ -217,7 +217,9 @@ const steps = {
     await visit('Stacks', 'shop');
     await see(/succeeded|failed|in progress/, page.getByRole('row', { name: /^1 / }));
     const lookup = '**/api/lookup/deploys*';
-    const Value = ['2', '1'].map((Number) => ({ Number, Time: '', User: 'ada', Outcome: 'succeeded', Images: hostile }));
+    // Only deploy 1 has a button: 3 is the newest, and 2 has failed.
+    const Value = [['3', 'succeeded'], ['2', 'failed'], ['1', 'succeeded']]
+      .map(([Number, Outcome]) => ({ Number, Time: '', User: 'ada', Outcome, Images: hostile }));
     await page.route(lookup, (route) => route.fulfill({ json: { Value } }));
     await visit('Overview');
     await visit('Stacks', 'shop');

@@ -30,7 +30,7 @@ const columns = (stack, newest) => [
   { title: t.deploys.notes, value: (/** @type {Deploy} */ d) => d.Notes },
   {
     title: t.column.actions,
-    show: (/** @type {Deploy} */ d) => d.Number !== newest?.Number && html`
+    show: (/** @type {Deploy} */ d) => d.Number !== newest?.Number && d.Outcome !== 'failed' && html`
       <${Action} name="stack.rollback" of=${{ ...d, Name: stack.Name }} target=${stack.Name} value=${d.Number} />`,
   },
 ];
