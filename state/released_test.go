@@ -14,29 +14,7 @@ import (
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
 // level: "service Spec.Shield": "agent/manager/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
-var unreleased = map[string]string{
-	"cluster KeptHostnames": "sched records names only with feature.InheritedHostnames",
-	"cluster Rotated":       "control and sched record contents only with feature.RotatedContents",
-	"cluster OpenRoutes":    "it is stored together with the level of feature.InheritedGuards",
-	"service AllowsByPool":  "control sets it only with feature.InheritedGuards",
-	"service Machine":       "control records it only with feature.ClosedMachines",
-	"task Beside":           "control refuses such a command without feature.Tools",
-	"task Served":           "agent/manager/dispatch sets it only with feature.OneShots",
-	"task Hostname":         "sched sets it only with feature.InheritedHostnames",
-	"node MachinePaths":     "agent/manager/dispatch stores the report only with feature.InPlaceBackups",
-	"volumeset Caches":      "sched/volumeset sets it only with feature.UnnamedCopies",
-	"volumeset InPlace":     "sched/volumeset creates such sets only with feature.InPlaceBackups",
-	"volumeset Paths":       "only a set that is InPlace has any",
-	"volumeset HolderName":  "only a set that is InPlace has it",
-
-	"certificate ForTasks": "control refuses the secrets without feature.TaskCertificates",
-	"certificate Renewed":  "only a certificate that is ForTasks has it",
-
-	"service Sleep":                                 "Service.Start and the label need feature.Sleep",
-	"service Confinement.Sleep":                     "it is copied from a user's scope",
-	"deploy Run.Scope.Confinement.Sleep":            "it is copied from a user's scope",
-	"cluster Access.People.Scope.Confinement.Sleep": "control refuses it without feature.Sleep",
-}
+var unreleased = map[string]string{}
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
 func TestReleasedFields(t *testing.T) {
