@@ -19,8 +19,8 @@ USER_GOFLAGS := $(filter-out -trimpath -gcflags=%,$(subst $(LAZY_GC),,$(shell go
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(strip $(TOOLEXEC) $(USER_GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help demo build check test lint engine setup images test-all test-long test-ci stress sim chaos upgrade
-.PHONY: go-install vm vm-lsm vm-nfs vm-arm64 bench dist audit clean laptop windows
+.PHONY: help demo build check test lint engine setup images test-all test-long stress sim chaos upgrade
+.PHONY: rows vm vm-lsm vm-nfs vm-arm64 bench dist audit clean laptop windows
 
 # It prints the comments that begin with "##".
 help:
@@ -64,17 +64,17 @@ setup:
 images:
 	go run ./integration/internal/images/load
 
-## make test-all    every lab, engine and account, and the race detector; RESUME=1 skips the stages that passed
+## make rows        the table of tests; ROWS='NAME…' lists the tests of some rows
+rows:
+	@set -f; CGO_ENABLED=0 go run ./tools/testrunner list $(ROWS)
+
+## make test-all    the rows that have not passed on the last commit, in a fresh checkout; ROWS='NAME…' chooses some
 test-all:
-	@scripts/test/run.sh all
+	@set -f; scripts/test/rows.sh $(or $(ROWS),all)
 
 ## make test-long   the same, with more repetitions and new random cases
 test-long:
-	@scripts/test/run.sh long
-
-# The second half of .ci/run.
-test-ci:
-	@scripts/test/run.sh ci
+	@set -f; MESHSWARM_TEST_LONG=1 scripts/test/rows.sh $(or $(ROWS),all)
 
 ## make stress      the unit tests, shuffled and under load; ROUNDS=N PACKAGES='./raft ./sched'
 stress:
@@ -100,10 +100,6 @@ chaos: build
 upgrade: build
 	scripts/setup.sh && go run ./integration/internal/images/load && scripts/release/build-last.sh >/dev/null
 	$(ON_DOCKER) CGO_ENABLED=0 go test ./integration/upgrade -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
-
-## make go-install  tasks and volumes with a binary from a plain go install
-go-install:
-	scripts/test/go-install.sh
 
 ## make vm          a node under systemd in a virtual machine; also vm-lsm (AppArmor, SELinux), vm-nfs, vm-arm64
 vm:

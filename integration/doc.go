@@ -7,5 +7,5 @@
 // The packages in integration/internal are what the areas share: the lab, images that are built without a registry,
 // load, and the program of the last release. Helpers that unit tests also use are in internal/testing.
 //
-// scripts/test/plans has the stages of `make test` and of CI.
+// The table in tools/testrunner/rows says which of them run where.
 package integration

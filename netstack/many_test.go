@@ -70,6 +70,8 @@ const manyMemory = 8 << 20
 
 // Of 200 networks with ten tasks each on three nodes, none can reach another: each task sends to each task, VIP and
 // gateway of all other networks.
+//
+//test:tags unraced
 func TestManyNetworksStayApart(t *testing.T) {
 	nodes := 3
 	if testing.Short() {

@@ -92,6 +92,8 @@ func loseTwice() func(header.TCP) bool {
 
 // A connection between nodes fills a line that loses packets, and does not flood one with a short queue. Headers take
 // 8 % of the line. The time is the test's.
+//
+//test:tags unraced
 func TestLineIsFilled(t *testing.T) {
 	oneProcessor(t)
 	for name, tc := range map[string]struct {
@@ -141,6 +143,8 @@ func TestLineAfterPause(t *testing.T) {
 }
 
 // A connection between nodes leaves Reno its share of a line, whichever was there first.
+//
+//test:tags unraced
 func TestLineIsShared(t *testing.T) {
 	oneProcessor(t)
 	for first, name := range []string{"ours first", "Reno first"} {

@@ -344,6 +344,8 @@ func FuzzSnapshot(f *testing.F) {
 
 // FuzzEntry: a stored entry opens as it was written, and only with its own index, term and type. Whatever else opens as
 // an entry, or decodes as a ballot, is stored as the same bytes again.
+//
+//test:tags fuzzed
 func FuzzEntry(f *testing.F) {
 	f.Add(plainSealer{}.Seal(logAD(&hraft.Log{Index: 3, Term: 1}), make([]byte, 12)), uint64(3))
 	f.Add(ballot{term: 2, voteTerm: 2, candidate: []byte("a")}.encode(), uint64(1))

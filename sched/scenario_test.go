@@ -21,6 +21,8 @@ import (
 )
 
 // TestScenarios runs testdata/*.txt: paragraphs of commands, each followed by "----" and what they print.
+//
+//test:tags unraced
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {

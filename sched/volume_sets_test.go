@@ -262,6 +262,8 @@ func (s *scenario) sets() string {
 
 // TestVolumeSetsProperty: whatever fails when, and however the service and its labels come and go, tasks get only the
 // volumes that count, never in two places, a move loses no write, a copy stays, and the service runs again in the end.
+//
+//test:tags unraced
 func TestVolumeSetsProperty(t *testing.T) {
 	changes := map[state.ChangeKind]int{}
 	for seed := range uint64(40) {

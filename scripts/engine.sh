@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Starts or stops the engine that labs use by default: the built-in engine of a node without a swarm, for this account.
 # A start replaces the one that runs with a copy of bin/meshswarm, or of MESHSWARM_TEST_BINARY, and loads the example
-# images into it.
+# images into it. With DIR, it is another engine, which labs use only through MESHSWARM_TEST_ENGINE.
 #
-#     scripts/engine.sh start|stop
+#     scripts/engine.sh start|stop [DIR]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # integration/internal/lab knows this path. It is short, because it will contain sockets.
-dir=/tmp/meshswarm-engine-$UID
+dir=${2:-/tmp/meshswarm-engine-$UID}
 
 stop() {
   [ -e "$dir" ] || return 0

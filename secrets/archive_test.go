@@ -140,6 +140,8 @@ func withChecksum(file []byte) []byte {
 
 // FuzzArchive: an archive opens only as it was written. Each process seals with other nonces, so the input is a change
 // and not a file: the order of the parts, and the bytes that replace cut bytes at an offset, XORed with them.
+//
+//test:tags fuzzed
 func FuzzArchive(f *testing.F) {
 	key := bytes.Repeat([]byte{7}, SealKeySize)
 	parts, size := archiveParts(f, key)

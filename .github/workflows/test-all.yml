@@ -10,7 +10,7 @@ permissions:
 jobs:
   test-all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
         with:
@@ -38,7 +38,7 @@ jobs:
             --volume "$goroot:/usr/local/go:ro" --volume "$node:/opt/node:ro" --volume /lib/modules:/lib/modules:ro \
             --volume /var/lib/docker --volume /var/lib/containers --volume /home --volume /tmp --volume /var/tmp \
             --env PATH=/usr/local/go/bin:/opt/node/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-            --env MESHSWARM_TEST_STRICT=1 buildpack-deps:bookworm make test-all
+            buildpack-deps:bookworm make test-all
       - name: Take the checkout back
         if: always()
         run: sudo chown -R "$(id -u):$(id -g)" .

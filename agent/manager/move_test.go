@@ -12,6 +12,8 @@ import (
 // them is known: here each knows all, as if a user or the nodes had given them.
 //
 // Without the race detector: hashicorp/raft reads a follower's ID, which stays the same, while it writes its address.
+//
+//test:tags unraced
 func TestManagersMove(t *testing.T) {
 	t.Parallel()
 	for name, addrs := range map[string][]string{

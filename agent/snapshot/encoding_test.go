@@ -128,6 +128,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) { Decode(bufio.NewReader(bytes.NewReader(data)), &checking{t: t}) })
 }
 
+//test:tags fuzzed
 func FuzzManifest(f *testing.F) {
 	var b bytes.Buffer
 	out := newItemWriter(&b)

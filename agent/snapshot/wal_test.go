@@ -309,6 +309,7 @@ func TestFormatOfWAL(t *testing.T) {
 	}
 }
 
+//test:tags fuzzed
 func FuzzWAL(f *testing.F) {
 	f.Add(sealer{}.appendChunks(nil, []chunk{newChunk(0, noon, 8, []byte("WAL")), newChunk(1, noon, 0, nil)}, ""))
 	f.Fuzz(func(t *testing.T, stored []byte) {

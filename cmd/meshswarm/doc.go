@@ -41,9 +41,9 @@
 // as a value. System calls get a pair of files, such as terminal_unix.go and terminal_windows.go in
 // cmd/internal/output.
 //
-// The build tag "laptop" produces the same binary on Linux. scripts/test/laptop.sh runs the scripts with it, and builds
-// and vets darwin/arm64 and windows/amd64. In a script, prefix a line that needs a node's command with [!laptop], or
-// skip the rest with "[laptop] stop".
+// The build tag "laptop" produces the same binary on Linux. `make test-all ROWS='laptop-*'` runs the scripts with it,
+// and builds and vets darwin/arm64 and windows/amd64. In a script, prefix a line that needs a node's command with
+// [!laptop], or skip the rest with "[laptop] stop".
 //
 // No test runs on those systems. TestTrixieWindows in integration/systemd runs the Windows binary under Wine 10 with an
 // access file. It does not cover ssh, consoles, browsers or access lists.

@@ -29,6 +29,8 @@ func TestMain(m *testing.M) {
 
 // TestScripts runs testdata/script: command lines, the requests that they send to the node (a nodetest.Node that
 // answers from the script's api directory), and their output.
+//
+//test:tags laptop
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	t.Cleanup(func() {
@@ -51,7 +53,7 @@ func scriptParams(t *testing.T, dir string) testscript.Params {
 		Dir:                 dir,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
-		// scripts/test/laptop.sh runs the scripts with the binary that has no node.
+		// The row laptop-commands runs the scripts with the binary that has no node.
 		Condition: func(name string) (bool, error) {
 			switch name {
 			case "laptop":

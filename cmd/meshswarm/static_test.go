@@ -11,7 +11,10 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 )
 
-// TestStaticWithCgo builds a small program with static.go, as `go install` would. `make go-install` tries the real one.
+// TestStaticWithCgo builds a small program with static.go, as `go install` would. The rows installed-* try the real
+// one.
+//
+//test:tags cgo
 func TestStaticWithCgo(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "program")

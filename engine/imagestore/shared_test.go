@@ -327,6 +327,8 @@ func noise(size int) string {
 }
 
 // TestSpace: a base is downloaded once, and stored once if layers are shared. All figures are those of the disk.
+//
+//test:tags unraced
 func TestSpace(t *testing.T) {
 	const size = 8 << 20
 	host, base := serve(t, nil), []file{text("base", noise(size))}
@@ -463,6 +465,8 @@ func TestConvertInterrupted(t *testing.T) {
 }
 
 // TestTooManyDirectories: the directories that paths imply count, in both kinds of stores.
+//
+//test:tags unraced
 func TestTooManyDirectories(t *testing.T) {
 	var layer []file
 	for n := range 2000 {

@@ -12,6 +12,8 @@ import (
 )
 
 // TestDockerCLI uses the unmodified docker command with a node's socket.
+//
+//test:tags only-root
 func TestDockerCLI(t *testing.T) {
 	l := lab.Shared(t)
 	d := func(args ...string) string { t.Helper(); return l.Docker(t, 1, args...) }

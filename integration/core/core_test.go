@@ -27,6 +27,8 @@ type shop struct {
 }
 
 // TestCore runs its steps in order, and ends at the first that fails.
+//
+//test:tags alone
 func TestCore(t *testing.T) {
 	s := shop{lab.NewOf(t, lab.Binary(t), "", 3, 3), rand.Text()}
 	s.UseWebPorts(t)

@@ -20,6 +20,8 @@ func TestMain(m *testing.M) { lab.Main(m) }
 
 // TestDeploys runs its scenarios side by side in one swarm, because they mostly wait. It takes two rounds, since the
 // client load of all of them would be too much for two processors.
+//
+//test:tags alone
 func TestDeploys(t *testing.T) {
 	l := lab.NewOn(t, "", 3, 1)
 	l.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)

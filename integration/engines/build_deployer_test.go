@@ -11,8 +11,9 @@ import (
 )
 
 // TestDeployerBuilds has the deployers of two stacks on a node with the built-in engine.
+//
+//test:tags own-engine
 func TestDeployerBuilds(t *testing.T) {
-	lab.OnlyOnce(t)
 	n := startBuildNode(t, lab.NewSoleNode(t, &lab.Lab{Binary: lab.Binary(t)}), "--runtime", "builtin")
 	n.must(t, nil, "docker -H "+lab.EngineHost(t)+" save $BASE | m image load")
 	testDeployers(t, n)

@@ -83,9 +83,10 @@ func startBuildNode(t *testing.T, n *lab.SoleNode, args ...string) buildNode {
 
 // TestBuildAsAccount has the commands on the node of an account without Docker, root and a range of user IDs. What
 // Dockerfiles mean is tested in integration/builds.
+//
+//test:tags own-engine
 func TestBuildAsAccount(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	create := lab.NewSoleNode
 	if os.Geteuid() == 0 {
 		create = lab.NewAccountNode

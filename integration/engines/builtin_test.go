@@ -16,8 +16,9 @@ import (
 
 // TestBuiltinRuntime needs no container engine: the nodes run their containers themselves. Nothing is lost when a node
 // is killed, and nothing is left when the lab is removed.
+//
+//test:tags own-engine
 func TestBuiltinRuntime(t *testing.T) {
-	lab.OnlyOnce(t)
 	t.Setenv(client.EnvOverrideHost, "")
 	l := lab.NewOn(t, "", 3, 1)
 	l.TolerateRestarts(t)

@@ -41,6 +41,8 @@ type conformanceCase struct {
 
 // TestConformance runs conformanceCases on the engine under test, which the first node uses. It needs only the
 // docker command and bin/images/shell.tar.
+//
+//test:tags basic
 func TestConformance(t *testing.T) {
 	skiptest.NotInCI(t)
 	engine := lab.EngineHost(t)

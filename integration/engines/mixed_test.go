@@ -15,10 +15,12 @@ import (
 
 // TestMixedSwarm: a node with Docker, one with Podman and one that runs containers itself form a swarm. Each has an
 // image that the others copy. The tasks of one service move among them, and every request is answered.
+//
+//test:tags mixed
 func TestMixedSwarm(t *testing.T) {
 	skiptest.NotInCI(t)
 	if os.Getuid() == 0 {
-		skiptest.Elsewhere(t, "scripts/test/rootless.sh runs this test with an unprivileged account")
+		skiptest.Elsewhere(t, "`make test-all ROWS=mixed` runs this test with an unprivileged account")
 	}
 	lab.Installed(t, "podman", "--version")
 	podman, docker := startPodman(t), lab.EngineHost(t)

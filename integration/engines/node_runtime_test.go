@@ -75,9 +75,10 @@ func contains(t *testing.T, text, want string) {
 }
 
 // TestRuntimeChanges: a node keeps its runtime until its owner changes it, and its tasks stop cleanly then.
+//
+//test:tags own-engine
 func TestRuntimeChanges(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	n := startSoleBuiltin(t, lab.Binary(t))
 	n.Terminate(t)
 	n.Up(t, "--oci-runtime", "gvisor")
@@ -103,9 +104,10 @@ func TestRuntimeChanges(t *testing.T) {
 
 // TestMachineShutsDown: containers stop with the machine and with `down`, and not with the node alone.
 // scripts/vm/run.sh shows the same with a real systemd.
+//
+//test:tags own-engine
 func TestMachineShutsDown(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	tools := t.TempDir()
 	systemIs := func(state string) {
 		if err := os.WriteFile(tools+"/systemctl", []byte("#!/bin/sh\necho "+state+"\n"), 0o755); err != nil {

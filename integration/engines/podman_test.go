@@ -62,9 +62,11 @@ func startPodman(t *testing.T, flags ...string) string {
 }
 
 // TestPodman: a node with Podman as its engine, without privileges, beside one with Docker.
+//
+//test:tags mixed
 func TestPodman(t *testing.T) {
 	if os.Getuid() == 0 {
-		skiptest.Elsewhere(t, "scripts/test/rootless.sh runs this test with an unprivileged account")
+		skiptest.Elsewhere(t, "`make test-all ROWS=mixed` runs this test with an unprivileged account")
 	}
 	lab.Installed(t, "podman", "--version")
 	podman := startPodman(t)

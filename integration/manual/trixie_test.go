@@ -10,6 +10,8 @@ import (
 )
 
 // TestTrixieQuickStart follows the README with servers that run Debian 13 under systemd, once for each of its engines.
+//
+//test:tags trixie
 func TestTrixieQuickStart(t *testing.T) {
 	skiptest.NotInCI(t)
 	skiptest.Program(t, "curl", "curl")

@@ -15,6 +15,8 @@ import (
 // TestClientAddress: a task sees the client's address, whether it runs on the node that the client connects to or on
 // another one. A client on the node's loopback address appears as the network's gateway, because that address would
 // mean nothing to the task.
+//
+//test:tags only-root
 func TestClientAddress(t *testing.T) {
 	l := lab.New(t, 1, 1)
 	host := hostAddr(t)

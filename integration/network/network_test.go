@@ -41,6 +41,8 @@ func addrIn(t *testing.T, l *lab.Lab, container, network string) string {
 const silence = 3 * time.Second
 
 // TestNetwork tests what tasks can reach and what they cannot.
+//
+//test:tags basic
 func TestNetwork(t *testing.T) {
 	l := lab.New(t, 2, 1)
 	l.On(t, 1, "network", "create", "red")

@@ -21,6 +21,8 @@ const (
 )
 
 // TestMemory measures idle agents, their parents, and sandboxes.
+//
+//test:tags alone
 func TestMemory(t *testing.T) {
 	// A copy, as users have it: of the file that the linker has just written, the kernel maps up to 6 MiB more.
 	program := lab.InstallCopy(t, lab.Binary(t))

@@ -41,6 +41,8 @@ type faults struct {
 }
 
 // TestFaults causes faults in a swarm that replicates only snapshots, and beside it in swarms that replicate WAL, too.
+//
+//test:tags postgres
 func TestFaults(t *testing.T) {
 	skiptest.NotInCI(t)
 	skiptest.Long(t)

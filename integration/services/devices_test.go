@@ -15,6 +15,8 @@ import (
 
 // TestDevice: a task gets a device through a link, and a GPU that no node has stops the deploy. integration/runtimes
 // has the labs with several nodes, accounts and engines.
+//
+//test:tags basic
 func TestDevice(t *testing.T) {
 	l := lab.Shared(t)
 	dir := t.TempDir()

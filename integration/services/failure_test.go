@@ -12,6 +12,8 @@ import (
 
 // TestFailures kills a container and a worker under load, and restarts the worker. Requests to the surviving nodes fail
 // only on connections to the dead one, and all tasks are replaced.
+//
+//test:tags only-root
 func TestFailures(t *testing.T) {
 	l := lab.New(t, 3, 1)
 	l.DetectFailures(t)

@@ -103,6 +103,8 @@ func (c cluster) updateState(t *testing.T, service string) string {
 }
 
 // TestOrchestration tests services of all modes, with real containers on three nodes.
+//
+//test:tags only-root
 func TestOrchestration(t *testing.T) {
 	c := newCluster(t, lab.New(t, 3, 1))
 	c.On(t, 1, "node", "update", "--label-add", "zone=a", "node1")

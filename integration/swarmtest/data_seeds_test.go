@@ -26,6 +26,8 @@ const (
 // TestDataSeeds draws services with every kind of mount (data_services_test.go), and mixes stops, prunes and moves with
 // lost nodes and recoveries (data_losses_test.go). No task may find less than was last copied, or lose any write while
 // its node exists (data_ledger_test.go). A rehearsal that has passed has to be followed by a whole recovery.
+//
+//test:tags data-seeds
 func TestDataSeeds(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -32,6 +32,8 @@ const (
 
 // TestSeeds mixes faults with deploys, drains and failovers. Besides the checks of every swarm, no acknowledged change
 // may be lost, elections and failovers have to complete, and `status` has to be clean at the end.
+//
+//test:tags fault-seeds
 func TestSeeds(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

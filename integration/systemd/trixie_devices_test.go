@@ -48,6 +48,8 @@ END
 meshswarm deploy --wait --wait-timeout 1m --resolve-image never -c compose.yaml ai 2>&1`
 
 // TestTrixieCDI gives a task a stand-in GPU on Docker 26, which has CDI only on request, and on Podman 5.4.
+//
+//test:tags trixie
 func TestTrixieCDI(t *testing.T) {
 	skiptest.NotInCI(t)
 	for _, engine := range []lab.TrixieEngine{lab.TrixieEngines[0], lab.TrixiePodman} {

@@ -13,6 +13,8 @@ import (
 )
 
 // TestTrixiePodmanAtBoot has an account that does not linger, so that a boot would not start its Podman.
+//
+//test:tags trixie
 func TestTrixiePodmanAtBoot(t *testing.T) {
 	skiptest.NotInCI(t)
 	hosts := lab.NewHosts(t, 1)
@@ -35,6 +37,8 @@ func TestTrixiePodmanAtBoot(t *testing.T) {
 }
 
 // TestTrixieConformance runs TestConformance of integration/engines on Debian 13, as ada, with each of its engines.
+//
+//test:tags trixie
 func TestTrixieConformance(t *testing.T) {
 	skiptest.NotInCI(t)
 	suite := filepath.Join(t.TempDir(), "engines.test")

@@ -31,6 +31,8 @@ cd ~/.wine/drive_c/My\ Shop
 `
 
 // TestTrixieWindows manages a swarm with the command for Windows, under Debian 13's Wine.
+//
+//test:tags trixie
 func TestTrixieWindows(t *testing.T) {
 	skiptest.NotInCI(t)
 	program := lab.WindowsBinary(t)

@@ -14,6 +14,8 @@ import (
 
 // TestMainJob is the main promise, used as a user would: three nodes, redis, six replicas of a web server behind one
 // published port, and thousands of requests to all three nodes.
+//
+//test:tags alone basic
 func TestMainJob(t *testing.T) {
 	l := lab.NewOwn(t, 3, 1, images.Redis, images.Web)
 	l.On(t, 1, "network", "create", "app")

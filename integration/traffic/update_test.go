@@ -15,6 +15,8 @@ import (
 // TestUpdateLosesNothing is the promise about updates. Requests over new and persistent connections go through the VIP
 // and the published port of every node, and as many to the service's site, while the image changes and the service is
 // scaled. None fails, neither with a server that shuts down gracefully, nor with one that ends at once.
+//
+//test:tags alone
 func TestUpdateLosesNothing(t *testing.T) {
 	l := lab.New(t, 3, 1)
 	const next = "meshswarm-test/web:next"

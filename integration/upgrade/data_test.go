@@ -27,9 +27,10 @@ const projectOnNode = `services:
 
 // TestBackupsGrowWithTheUpgrade sets up backups with the last release. After the upgrade, they also have what that
 // release has left out, without a command and without a new task.
+//
+//test:tags own-engine
 func TestBackupsGrowWithTheUpgrade(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 
 	u := &upgrade{released: releases.Last(t)}
 	u.Lab = lab.NewOf(t, u.released, "", 1, 1)

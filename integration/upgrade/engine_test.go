@@ -17,8 +17,9 @@ import (
 // TestEngineGoesBack: while a node of the last release holds the swarm at its level, this program writes nothing to a
 // built-in engine's directory that the release could not read. So the release finds the images, containers and volumes
 // of both versions, and each version serves the other's running tasks.
+//
+//test:tags own-engine
 func TestEngineGoesBack(t *testing.T) {
-	lab.OnlyOnce(t)
 	if err := userns.Check(); err != nil {
 		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
 	}

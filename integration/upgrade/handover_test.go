@@ -52,6 +52,8 @@ type handover struct {
 
 // TestHandoverFromRelease upgrades a swarm of the last release to this program, with its own `meshswarm upgrade`. One
 // node goes first, and back again, as it can until the last node is upgraded.
+//
+//test:tags alone
 func TestHandoverFromRelease(t *testing.T) {
 	released := releases.Last(t)
 	h := newHandover(t, released, lab.Binary(t))
@@ -66,6 +68,8 @@ func TestHandoverFromRelease(t *testing.T) {
 
 // TestHandover upgrades a swarm of this program to a later one. Unless -short is set, the connections then also outlive
 // an upgrade of three locked managers, in which a site gets the full rate, and one that fails and is taken back.
+//
+//test:tags alone basic
 func TestHandover(t *testing.T) {
 	skiptest.NotInCI(t)
 	next := os.Getenv(envNext)

@@ -39,6 +39,8 @@ type upgrade struct {
 // TestUpgrade upgrades a swarm from the last release to this program, node by node, while it is changed through old and
 // new managers, with old and new leaders. Nothing is lost or restarted. Afterwards a release of a lower level refuses
 // to start, and one of the same level still takes part.
+//
+//test:tags only-root
 func TestUpgrade(t *testing.T) {
 	from := releasedtest.Last()
 	u := &upgrade{from: from, released: releases.Last(t), managers: []int{1, 2, 3}, api: map[int]*client.Client{}}

@@ -14,9 +14,10 @@ import (
 
 // TestBackupOlderThanFailover: the managers are restored to a state whose holder has been replaced since. The service
 // does not start on that node's stale volume, and nothing is deleted. A task that has ended since is replaced.
+//
+//test:tags own-engine
 func TestBackupOlderThanFailover(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	l := lab.NewOn(t, "", 3, 1)
 	l.DetectFailures(t)
 	l.LoadArchive(t, lab.EngineHost(t), images.Tools)

@@ -16,6 +16,8 @@ import (
 
 // TestClusterVolumes: an unprivileged CSI plugin creates a volume. It follows its task to another node with the data,
 // also through a restart of the agent, and is deleted when it is removed. The test uses the docker command.
+//
+//test:tags only-root
 func TestClusterVolumes(t *testing.T) {
 	l := lab.New(t, 2, 1)
 	l.DetectFailures(t)

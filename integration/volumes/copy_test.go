@@ -38,9 +38,10 @@ volumes: {data: , own: }
 `
 
 // TestCopyWhileNoTaskRuns: `cp` finds the node with a service's volume in a crash loop and in a stopped stack.
+//
+//test:tags own-engine
 func TestCopyWhileNoTaskRuns(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	l := lab.NewOn(t, "", 3, 1) // each node needs volumes of its own
 	l.LoadArchive(t, lab.EngineHost(t), images.Tools)
 	dir, shows := t.TempDir(), showing(t, l)

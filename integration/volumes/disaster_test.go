@@ -44,9 +44,10 @@ volumes:
 
 // TestEverythingIsLost loses all machines with their engines, and the checkout. The manual's commands bring back a
 // stack with PostgreSQL, built images and large project paths, on a manager and on a worker.
+//
+//test:tags own-engine
 func TestEverythingIsLost(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	conf, objects := snapshottest.S3(t)
 	m := &manual{Lab: lab.NewOn(t, "", 2, 1), objects: objects}
 	m.DetectFailures(t)

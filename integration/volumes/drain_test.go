@@ -41,9 +41,10 @@ volumes: {db: , cache: }
 
 // TestDrainMovesCopies: a drain moves the volume with copies and the unnamed one, and names the command for the third,
 // which two replicas share. The snapshots outlive the stack, and go with the volume.
+//
+//test:tags own-engine
 func TestDrainMovesCopies(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	l := lab.NewOn(t, "", 3, 1) // each node needs volumes of its own
 	l.LoadArchive(t, lab.EngineHost(t), images.Tools)
 	file := filepath.Join(t.TempDir(), "compose.yaml")

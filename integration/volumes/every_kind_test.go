@@ -111,9 +111,10 @@ var noteStores = []noteStore{
 type everyKindLab struct{ *manual }
 
 // TestEveryKindOfData loses the node of everyKind, and then all nodes. Each server gets its rows back both times.
+//
+//test:tags own-engine postgres
 func TestEveryKindOfData(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 
 	conf, objects := snapshottest.S3(t)
 	l := everyKindLab{&manual{Lab: lab.NewOn(t, "", 3, 1), objects: objects}}

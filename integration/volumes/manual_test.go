@@ -63,9 +63,10 @@ type manual struct {
 }
 
 // TestManual runs the commands of those pages as they are written, with PostgreSQL and a real S3 server.
+//
+//test:tags own-engine
 func TestManual(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	conf, objects := snapshottest.S3(t)
 	m := &manual{Lab: lab.NewOn(t, "", 3, 1), unread: map[string][]string{}, objects: objects}
 	pages := []string{

@@ -67,9 +67,10 @@ const (
 type postgresLab struct{ *manual }
 
 // TestOrdinaryPostgres follows the WAL of a real server through what applications and administrators do with it.
+//
+//test:tags own-engine
 func TestOrdinaryPostgres(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	l := postgresLab{&manual{Lab: lab.NewOn(t, "", 2, 1)}}
 	l.write(t, map[string]string{
 		"base/Dockerfile": postgres17, "image/Dockerfile": interruptedPostgres,

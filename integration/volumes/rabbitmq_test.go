@@ -36,6 +36,8 @@ volumes:
 type broker struct{ *lab.Lab }
 
 // TestRabbitMQ follows a virtual host through all that gives its broker a new task.
+//
+//test:tags only-root
 func TestRabbitMQ(t *testing.T) {
 	skiptest.NotInCI(t)
 	b := broker{lab.NewOn(t, "", 3, 1)}

@@ -60,9 +60,10 @@ type recipes struct {
 }
 
 // TestRecipes runs the blocks of that page as they are written, with PostgreSQL.
+//
+//test:tags own-engine postgres
 func TestRecipes(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	skiptest.Program(t, "openssl", "openssl")
 	r := &recipes{manual: &manual{Lab: lab.NewOn(t, "", 1, 1), unread: lab.Documented(t, "reference/databases")}}
 	newer := images.Postgres

@@ -100,9 +100,10 @@ func (s verifiedSwarm) scratch(t *testing.T) (names []string) {
 }
 
 // TestVerify rehearses recoveries of PostgreSQL: intact, interrupted, and with each kind of object damaged.
+//
+//test:tags own-engine
 func TestVerify(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
 	store, objects := snapshottest.S3(t)
 	s := verifiedSwarm{Lab: lab.NewOn(t, "", 2, 1), store: store, objects: objects}
 	s.LoadArchive(t, lab.EngineHost(t), images.Postgres)

@@ -16,6 +16,8 @@ import (
 
 // TestVolumes: the next task has the data that a task wrote to its volume, after a crash, an update, and scaling to
 // zero and back. A volume is not removed while a service needs it, but can be removed afterwards.
+//
+//test:tags basic
 func TestVolumes(t *testing.T) {
 	l := lab.New(t, 3, 1)
 	engine := func(args ...string) (string, error) {

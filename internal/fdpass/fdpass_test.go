@@ -104,6 +104,8 @@ func TestRead(t *testing.T) {
 
 // FuzzParseRights: all descriptors are found, in order, also around a message of another kind, whose data are none.
 // Otherwise the node would leak descriptors, or close some that it has not received.
+//
+//test:tags fuzzed
 func FuzzParseRights(f *testing.F) {
 	f.Add([]byte("credentials."))
 	f.Add([]byte{1})

@@ -115,6 +115,8 @@ func newTarget(t testing.TB) *target {
 
 // FuzzMessages changes a genuine message of each type, which the device waits for. Anybody can give the result a valid
 // mac1. It has no effect and gets no answer, and afterwards the genuine messages are still good.
+//
+//test:tags fuzzed
 func FuzzMessages(f *testing.F) {
 	for kind := range uint8(4) {
 		f.Add(kind, int8(0), []byte{12: 1})

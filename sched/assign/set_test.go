@@ -77,6 +77,8 @@ func TestSetRefuses(t *testing.T) {
 // FuzzShare: a Set refuses a share, or has exactly its rows afterwards. A share changes no earlier result, and leaves
 // nothing after the next full update. The input is tried as a message, and as the text in one, since few changes of a
 // compressed text can be inflated.
+//
+//test:tags fuzzed
 func FuzzShare(f *testing.F) {
 	first := share{
 		Network: "net", Full: true, Networks: []state.AssignedNetwork{{ID: "net"}},

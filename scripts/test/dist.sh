@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Builds a release for this machine's architecture, and tries it on a clean Debian without a network, an engine or Go:
-# scripts/test/dist-inside.sh runs there. As root, on a Debian-like machine. With --prepare it only makes that Debian,
-# which is kept in bin.
+# scripts/test/dist-inside.sh runs there. As root, on a Debian-like machine.
+#
+#     scripts/test/dist.sh [integration/AREA/TEST…]    these labs run there too, with the package and without privileges
+#     scripts/test/dist.sh --prepare                   only makes that Debian, which is kept in bin/_systems
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# The integration tests that run there, with the installed package and as an ordinary account, and the example images
-# that they get. The tests of this list belong in `elsewhere` of scripts/test/rootless.sh, or they run twice.
-tests=(traffic/TestMainJob upgrade/TestHandover)
+tests=("${@#integration/}")
+# The example images that the labs get.
 images=(meshswarm-example/{nginx,probe,redis,web}:1)
 
 scripts/tools.sh
@@ -15,9 +16,9 @@ dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 root=$dir/root
 packages=passwd,cron,openssh-client,busybox-static,rpm,libcap2-bin
-clean=bin/clean-${packages//,/+}.tar
+clean=bin/_systems/clean-${packages//,/+}.tar
 if [ ! -f "$clean" ]; then
-  mkdir -p bin
+  mkdir -p bin/_systems
   mmdebstrap --quiet --variant=essential --include=$packages bookworm "$dir/clean.tar"
   mv "$dir/clean.tar" "$clean"
 fi
@@ -26,7 +27,7 @@ scripts/setup.sh
 mkdir "$root"
 tar -xf "$clean" -C "$root" --exclude './dev/*'
 ssh-keygen -q -t ed25519 -N '' -f "$dir/key"
-# scripts/test/laptop.sh has compiled for these two.
+# scripts/test/laptop.sh compiles for these two, too.
 make --no-print-directory dist ARCHS="$(go env GOARCH)" LAPTOPS='darwin/arm64 windows/amd64' KEY="$dir/key"
 cp -r bin/dist "$dir/key.pub" scripts/test/dist-inside.sh "$root/srv/"
 # The notices name Go and each module in the binaries.
@@ -41,11 +42,11 @@ CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=99.0.0' -o "$ro
 go run ./integration/internal/images/load "${images[@]}"
 docker save --output "$root/srv/images.tar" "${images[@]}"
 mkdir "$root/srv/tests"
-CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$root/srv/tests/" $(printf './integration/%s\n' "${tests[@]%/*}")
+[ $# = 0 ] || CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$root/srv/tests/" $(printf './%s\n' "${@%/*}")
 cp "$(command -v docker)" "$root/srv/tests/" # the client, which only the tests have in their PATH
 chmod -R a+rX "$root/srv"
 # Not chroot: the kernel allows no user namespaces there. All processes end with the first one.
-timeout 25m unshare --mount --net --pid --fork --kill-child sh -ec '
+unshare --mount --net --pid --fork --kill-child sh -ec '
   mount --bind "$0" "$0" && cd "$0"
   mount -t proc proc proc && mount --rbind /dev dev && mount --rbind /sys sys && mount -t tmpfs -o mode=755 run run
   pivot_root . mnt && /bin/busybox umount -l /mnt

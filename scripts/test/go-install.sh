@@ -1,13 +1,10 @@
 #!/usr/bin/env bash
-# Installs the last commit by its module path with a plain `go install`, cgo on, and runs tasks with that program: on
-# Docker, and as an ordinary account on the built-in engine, with the native runtime and gVisor. As root.
-#
-# Arguments are for go test, for example -json.
+# Installs the last commit in bin/installed, by its module path with a plain `go install` and with cgo on, and checks
+# the version that the program reports.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-dir=$(mktemp -d)
-trap 'rm -rf "$dir"' EXIT
+dir=$PWD/bin/installed
 module=$(go list -m)
 commit=$(git rev-parse HEAD)
 # git gets the module from this checkout.
@@ -19,15 +16,3 @@ want=$(git show HEAD:cmd/meshswarm/VERSION)
 got=$("$dir/meshswarm" --host "$dir/no-node" version --format '{{.Version}}')
 [ "$got" = "$want" ] || { echo "FAIL the version is $got, want $want" && exit 1; }
 echo "ok   version $got"
-
-scripts/setup.sh
-go run ./integration/internal/images/load
-export MESHSWARM_TEST_STRICT=1 MESHSWARM_TEST_BINARY=$dir/meshswarm
-# TestVolumes copies files, for which the built-in engine runs the program inside the container.
-tests=(-short -run '^(TestMainJob|TestVolumes)$' "$@")
-# Other stages run the main job on the first two engines.
-areas=(volumes ${MESHSWARM_TEST_LONG:+traffic})
-MESHSWARM_TEST_ENGINE=unix:///var/run/docker.sock CGO_ENABLED=0 \
-  go test -vet=off -trimpath -count 1 "${tests[@]}" "${areas[@]/#/./integration/}"
-AREAS=${areas[*]} scripts/test/rootless.sh builtin -skip= "${tests[@]}"
-AREAS='traffic volumes' scripts/test/rootless.sh gvisor "${tests[@]}"

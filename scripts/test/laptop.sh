@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# The command line without a node: builds and vets it for macOS and Windows, and runs the script tests with the same
-# commands on Linux (the build tag "laptop"). Arguments go to `go test`.
+# The command line without a node: builds and vets it for macOS and Windows.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export CGO_ENABLED=0
@@ -22,4 +21,3 @@ for target in darwin/arm64 windows/amd64; do
       xargs go vet -overlay "$dir/overlay"
   )
 done
-go test -tags laptop -count 1 -timeout 10m -parallel 8 -run '^TestScripts$' "$@" ./cmd/meshswarm

@@ -1,48 +1,29 @@
 #!/usr/bin/env bash
-# Runs the integration tests without privileges. Run it as root, to prepare the accounts and the tests' networks.
+# Runs labs without privileges. Run it as root, to prepare the account and the tests' networks.
 #
-#   scripts/test/rootless.sh builtin [ARG…]  without a container engine: the nodes run the containers
-#   scripts/test/rootless.sh gvisor [ARG…]   the same with gVisor: the main job, volumes and the conformance suite
-#   scripts/test/rootless.sh closed [ARG…]   the main job, networks and volumes under a filter that refuses namespaces
-#   scripts/test/rootless.sh docker [ARG…]   the main job and a device with a rootless Docker; mixed swarms
-#   scripts/test/rootless.sh podman [ARG…]   the main job and the conformance suite with a rootless Podman
+#   scripts/test/rootless.sh builtin ARG…  without a container engine: the nodes run the containers
+#   scripts/test/rootless.sh gvisor ARG…   the same with gVisor
+#   scripts/test/rootless.sh closed ARG…   the same under a filter that refuses namespaces
+#   scripts/test/rootless.sh docker ARG…   with a rootless Docker
+#   scripts/test/rootless.sh podman ARG…   with a rootless Podman
 #
-# Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
-# LONG=1 runs the long forms, too, and AREAS='A B' only these packages of integration.
+# Arguments are for go test, for example -run Voting ./integration/volumes. MESHSWARM_TEST_BINARY replaces
+# bin/meshswarm, and with IMAGES='redis web' the engine gets only these example images.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# Neither the engine nor privileges matter to these tests of managers, the scheduler and certificates, or they belong to
-# the other kind.
-elsewhere='BadInput|Dashboard|Memory|MixedSwarm|Orchestration|Podman|RemovedNode|SecretDriver|Swarm|Upgrade'
-elsewhere+='|Access|ExternalCA|Managers|RabbitMQ|Roles|Trust'
-# scripts/test/dist.sh runs these without privileges and without an engine, with the installed package.
-elsewhere+='|Handover|MainJob'
-areas=(upgrade volumes services engines clients network builds)
-short=-short=false
-if [ -z "${LONG:-}" ] && [[ " $* " != *" -run"* ]]; then
-  short=-short
-  # These are about the data plane or the API more than about the engine.
-  elsewhere+='|ClientAddress|Clients|ClusterVolumes|DockerCLI|Failures'
-else
-  areas+=(commands managers monitoring nodes traffic trust)
-fi
-
-kind=${1:-} runtime= refuse=
-shift || true
+usage() { sed -n '2,11s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+[ $# -ge 2 ] || usage
+kind=$1 runtime= refuse=
+shift
 case $kind in
-builtin) tests=(-run . -skip "^Test($elsewhere)\$") ;;
-gvisor) areas=(traffic volumes engines) tests=(-run '^Test(MainJob|Volumes|Conformance)$') runtime=builtin ;;
-closed) areas=(traffic network volumes) tests=(-p 1 -run '^Test(MainJob|Network|Volumes)$') refuse=namespaces ;;
-docker) areas=(engines traffic services) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm|TestDevice$') ;;
-podman) areas=(traffic engines) tests=(-p 1 -run '^Test(MainJob|Conformance)$') ;;
-*) sed -n '2,11s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
+builtin | docker | podman) ;;
+gvisor) runtime=builtin ;;
+closed) refuse=namespaces ;;
+*) usage ;;
 esac
-[ -z "${AREAS:-}" ] || areas=($AREAS)
 images=() # all
-if [[ $kind = podman || $kind != builtin && ${areas[*]} = traffic && " $* " != *" -run"* ]]; then
-  images=(meshswarm-example/{redis,web}:1) # those of the main job
-fi
+for name in ${IMAGES:-}; do images+=("meshswarm-example/$name:1"); done
 
 [ -n "${MESHSWARM_TEST_BINARY:-}" ] || make --no-print-directory build
 scripts/release/build-last.sh >/dev/null
@@ -50,7 +31,7 @@ scripts/release/build-last.sh >/dev/null
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 go run ./integration/internal/images/load -make meshswarm-example/{shell,applications}:1
-cp -r --parents examples docs bin/released bin/images/{shell,applications}.tar integration/builds/testdata "$dir"
+cp -rH --parents examples docs bin/released bin/images/{shell,applications}.tar integration/builds/testdata "$dir"
 cp "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/bin/meshswarm"
 [ -z "$refuse" ] || CGO_ENABLED=0 go build -o "$dir/bin/closed" ./integration/internal/closed/run
 chmod -R go+rX "$dir"
@@ -59,9 +40,9 @@ chmod -R go+rX "$dir"
 as() {
   local kept="MESHSWARM_TEST_STRICT=${MESHSWARM_TEST_STRICT:-} ${MESHSWARM_TEST_ONCE:+MESHSWARM_TEST_ONCE=1}"
   kept+=" MESHSWARM_TEST_BINARY=$dir/bin/meshswarm"
-  CGO_ENABLED=0 go test -vet=off -trimpath -count 1 -p 2 -timeout 35m $short "${tests[@]}" "${arguments[@]}" -exec \
+  CGO_ENABLED=0 go test -vet=off -trimpath -count 1 -exec \
     "${*:3} LANG=C.UTF-8 $kept MESHSWARM_TEST_ROOT=$dir MESHSWARM_TEST_ACCOUNT=$1 MESHSWARM_TEST_ENGINE=$2" \
-    "${areas[@]/#/./integration/}"
+    "${arguments[@]}"
 }
 arguments=("$@")
 
@@ -104,6 +85,8 @@ if [[ $kind = docker || $kind = podman ]]; then
   [ -n "$ran_before" ] || forget_podman_processes
   DOCKER_HOST=$engine go run ./integration/internal/images/load "${images[@]}"
   if [ "$kind" = podman ]; then # it cannot import an image with a health check, so it gets Docker's
+    [ ${#images[@]} != 0 ] || mapfile -t images < <(docker --host "$engine" images --filter 'reference=meshswarm-example/*' \
+      --format '{{.Repository}}:{{.Tag}}')
     docker --host "$engine" save --output "$dir/images.tar" "${images[@]}"
     start_podman
     docker --host "$engine" load --quiet --input "$dir/images.tar" >/dev/null

@@ -18,26 +18,18 @@ tested_commit() {
   if [ "$now" = "$first_commit" ]; then echo "$now"; else echo "$first_commit..$now"; fi
 }
 
-# begin_stages comes before the first stage. If logs has the results of an earlier run, this run resumes it.
+# begin_stages comes before the first stage.
 begin_stages() {
   first_commit=$(current_commit)
-  "$runner" resume "$logs" || exit
-  # The stages that are left might have run the tests that were skipped so far.
-  trap 'MESHSWARM_TEST_STRICT="" report; exit 130' INT
+  trap 'report; exit 130' INT
 }
 
-# stage NAME COMMAND… runs a command, which may print the events of `go test -json`, unless it has already passed.
+# stage NAME COMMAND… runs a command, which may print the events of `go test -json`.
 stage() {
-  "$runner" reuse "$logs" "$1" && return
   {
     "${@:2}" </dev/null 2>&1
     printf '\nstage-exit %d %s\n' $? "$(tested_commit)"
   } | "$runner" record "$logs" "$1"
 }
-
-# prepare NAME COMMAND… is a stage that makes what later stages need. A resumed run repeats it, because its products may
-# be gone or out of date.
-prepare() { stage "$1" preparing "${@:2}"; }
-preparing() { echo stage-prepares && "$@"; }
 
 report() { "$runner" report "$logs"; }

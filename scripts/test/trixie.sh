@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Installs Debian 13 in bin/_trixie for the labs that need it, from the mirror that this machine's apt uses. As root.
+# Installs Debian 13 in bin/_systems/trixie for the labs that need it, from the mirror that this machine's apt uses. As root.
 # It does nothing if the directory was made by this version of the script. Remove the directory to get newer packages.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-dir=bin/_trixie # with the underscore, `go ./...` does not search it
+dir=bin/_systems/trixie # with the underscore, `go ./...` does not search it
 packages=(
   systemd-sysv dbus dbus-user-session libpam-systemd openssh-server sudo cron iproute2 procps ca-certificates curl
   docker.io docker-cli

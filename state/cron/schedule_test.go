@@ -64,6 +64,8 @@ func TestWrongLines(t *testing.T) {
 
 // TestYears compares Next with a clock that is read every 15 minutes, in a year of the zone database's table and in a
 // leap year after it.
+//
+//test:tags unraced
 func TestYears(t *testing.T) {
 	for _, name := range []string{"Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "America/Santiago",
 		"Africa/Casablanca", "Antarctica/Troll"} {

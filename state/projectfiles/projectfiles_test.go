@@ -48,6 +48,7 @@ func TestWalk(t *testing.T) {
 	}
 }
 
+//test:tags fuzzed
 func FuzzWalk(f *testing.F) {
 	for names := range archives {
 		f.Add(archiveOf(f, names))

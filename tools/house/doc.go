@@ -12,7 +12,8 @@
 //   - size_test.go: the lengths of files, lines and functions;
 //   - imports_test.go: modules that only some layers may import, and packages that only tests may;
 //   - layers_test.go: a folder imports only those below it in the map of ARCHITECTURE.md;
-//   - tests_test.go: tests do not sleep, skip themselves or make their own bubbles, and their tools get installed;
+//   - tests_test.go: tests do not sleep, skip themselves or make their own bubbles; their tools get installed, and a
+//     row of the table runs each of them;
 //   - stored_test.go: every type that is stored or sent has a golden file;
 //   - releases_test.go: what is recorded of releases is complete, and the tree's version is above theirs;
 //   - architecture_test.go: ARCHITECTURE.md names the dependencies that exist;

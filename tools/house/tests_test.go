@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/tools/testrunner/rows"
 )
 
 // TestBubbles: package bubbletest says why tests do not make bubbles themselves.
@@ -128,23 +130,18 @@ func notInstalled(all []source, script []byte) (names []string) {
 	return names
 }
 
-// TestFuzzTargetsExist: CI does not run the fuzzing stage of `make test-all`, so it would not notice a target that has
-// moved.
-func TestFuzzTargetsExist(t *testing.T) {
-	script, err := os.ReadFile(root + "/scripts/test/plans/all.sh")
+// TestEveryTestHasARow: a test that no row of the table runs would never fail. Package rows has the test of this rule.
+func TestEveryTestHasARow(t *testing.T) {
+	tests, err := rows.Read(os.DirFS(root))
 	if err != nil {
 		t.Fatal(err)
 	}
-	targets := regexp.MustCompile(`([\w/]+):(Fuzz\w+)`).FindAllStringSubmatch(string(script), -1)
-	if len(targets) == 0 {
-		t.Fatal("scripts/test/plans/all.sh lists no fuzz target")
+	if len(tests) < 1000 {
+		t.Fatalf("found only %d tests", len(tests))
 	}
-	for _, target := range targets {
-		dir, name := target[1], target[2]
-		declares := func(s source) bool { return s.dir() == dir && bytes.Contains(s.text, []byte("func "+name+"(")) }
-		if !slices.ContainsFunc(sources(t), declares) {
-			t.Errorf("scripts/test/plans/all.sh fuzzes %s, which is not in %s", name, dir)
-		}
+
+	for _, fault := range rows.Check(rows.Table, tests) {
+		t.Errorf("%s: see tools/testrunner/rows/table.go", fault)
 	}
 }
 

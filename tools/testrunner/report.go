@@ -24,31 +24,46 @@ const (
 	notInCI = "not in CI: make test-all runs it"
 )
 
-// report prints an outline of each failure, and then a summary of all stages in dir that fits on one screen. The
-// details go into a file. It returns errFailed if anything has failed. With strict, a test that never ran is a failure,
-// unless it is left to `make test-all`.
-func report(dir string, strict bool, out io.Writer) error {
+// excuse reports whether a test may have been skipped for this reason in all stages.
+type excuse func(reason string) bool
+
+func anyReason(string) bool        { return true }
+func noReason(string) bool         { return false }
+func leftToAll(reason string) bool { return reason == notInCI }
+
+// report summarizes all stages in dir.
+func report(dir string, out io.Writer) error {
 	stages, err := load(dir)
 	if err != nil {
 		return err
 	}
+	return summarize(dir, stages, anyReason, out)
+}
+
+// summarize prints an outline of each failure, and then a short summary. The details go into a file. It returns
+// errFailed if anything has failed, or if a test never ran and is not excused.
+func summarize(dir string, stages []stage, isExcused excuse, out io.Writer) error {
 	passed, reasons := outcomes(stages)
-	var failures, warnings, skipped []string
+	var failures, flaky, warnings, skipped []string
 	for _, s := range stages {
 		failures = append(failures, s.failures(dir)...)
 		warnings = append(warnings, s.Warnings...)
+		if s.passed() {
+			flaky = append(flaky, s.failedBefore...)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {
 		line := name + ": " + reasons[name]
-		if strict && reasons[name] != notInCI {
-			failures = append(failures, "no stage ran "+line)
-		} else {
+		if isExcused(reasons[name]) {
 			skipped = append(skipped, line)
+		} else {
+			failures = append(failures, "no row ran "+line)
 		}
 	}
 	var details bytes.Buffer
 	printList(&details, "Failures", failures)
 	fmt.Fprint(out, details.String())
+	printList(&details, "Flaky", flaky)
 	printList(&details, "Warnings", warnings)
 	printList(&details, "Skipped", skipped)
 	printList(&details, "Slowest tests", slowestTests(stages))
@@ -60,6 +75,7 @@ func report(dir string, strict bool, out io.Writer) error {
 
 	printList(out, "Stages", stageLines(stages))
 	printList(out, "Warnings", shorten(warnings))
+	printList(out, "Flaky", shorten(flaky))
 	printList(out, "Failed", shorten(failures))
 	fmt.Fprintf(out, "\n%d passed, %d failed, %d skipped. Details: %s\n", passed, len(failures), len(skipped), path)
 	if len(failures) > 0 {
@@ -125,6 +141,8 @@ func (s stage) failures(dir string) (lines []string) {
 		}
 	}
 	switch {
+	case s.isMissing:
+		lines = append(lines, fmt.Sprintf("stage %s has not run", s.Name))
 	case !s.Ended:
 		lines = append(lines, fmt.Sprintf("stage %s was interrupted (%s)", s.Name, logOf(dir, s.Name)))
 	case s.Code != 0 && len(lines) == 0:
@@ -137,15 +155,19 @@ func (s stage) failures(dir string) (lines []string) {
 func (s stage) verdict() string {
 	text := "failed"
 	switch {
+	case s.isMissing:
+		text = "not run"
 	case !s.Ended:
 		text = "interrupted"
+	case s.passed() && len(s.failedBefore) > 0:
+		text = "flaky: passed only when repeated"
 	case s.passed():
 		text = "passed"
 	}
 	if s.Commit != "" {
 		text += " on " + s.Commit
 	}
-	if s.Reused {
+	if s.isEarlier {
 		text += ", in an earlier run"
 	}
 	return text
@@ -156,8 +178,8 @@ func stageLines(stages []stage) (lines []string) {
 	var began time.Time
 	var total time.Duration
 	for _, s := range stages {
-		lines = append(lines, fmt.Sprintf("%7v  %-16s  %s", s.Took.Round(time.Second), s.Name, s.verdict()))
-		if !s.Reused {
+		lines = append(lines, fmt.Sprintf("%7v  %-21s  %s", s.Took.Round(time.Second), s.Name, s.verdict()))
+		if !s.isEarlier && !s.isMissing {
 			began = cmp.Or(began, s.Began)
 			total = max(total, s.Began.Add(s.Took).Sub(began))
 		}

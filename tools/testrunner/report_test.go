@@ -12,20 +12,24 @@ import (
 func TestReport(t *testing.T) {
 	lacking, having := recorded(t, "lacking"), recorded(t, "having")
 	for _, c := range []struct {
-		name           string
-		stages         []string
-		strict, failed bool
-		want           []string
+		name      string
+		stages    []string
+		isExcused excuse
+		failed    bool
+		want      []string
 	}{
 		{name: "a skipped test", stages: []string{lacking},
 			want: []string{"Skipped:\n  sample/good TestNeeds: no such thing: here\n", "1 passed, 0 failed, 1 skipped",
-				"sample/good TestPasses (stage0)", "  stage0            passed\n"}},
-		{name: "a test that CI never runs", stages: []string{lacking}, strict: true, failed: true,
-			want: []string{"no stage ran sample/good TestNeeds", "1 passed, 1 failed, 0 skipped"}},
-		{name: "a test that CI leaves to make test-all", strict: true,
+				"sample/good TestPasses (stage0)", "  stage0                 passed\n"}},
+		{name: "a test that CI never runs", stages: []string{lacking}, isExcused: leftToAll, failed: true,
+			want: []string{"no row ran sample/good TestNeeds", "1 passed, 1 failed, 0 skipped"}},
+		{name: "a test that CI leaves to make test-all", isExcused: leftToAll,
 			stages: []string{strings.ReplaceAll(lacking, "no such thing: here", notInCI)},
 			want:   []string{"Skipped:\n  sample/good TestNeeds: not in CI", "1 passed, 0 failed, 1 skipped"}},
-		{name: "a test that another stage runs", stages: []string{lacking, having}, strict: true,
+		{name: "a test that make test-all leaves out, too", isExcused: noReason, failed: true,
+			stages: []string{strings.ReplaceAll(lacking, "no such thing: here", notInCI)},
+			want:   []string{"no row ran sample/good TestNeeds"}},
+		{name: "a test that another stage runs", stages: []string{lacking, having}, isExcused: leftToAll,
 			want: []string{"3 passed, 0 failed, 0 skipped"}},
 		{name: "failures", stages: []string{recorded(t, "failures"), having}, failed: true,
 			want: []string{"the wrong value", "undefined: missing", "  sample/bad TestParent/child (",
@@ -46,7 +50,14 @@ func TestReport(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
 			dir := recordAll(t, &out, c.stages...)
-			err := report(dir, c.strict, &out)
+			stages, err := load(dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c.isExcused == nil {
+				c.isExcused = anyReason
+			}
+			err = summarize(dir, stages, c.isExcused, &out)
 			if errors.Is(err, errFailed) != c.failed || (err != nil && !c.failed) {
 				t.Errorf("the report ends with %v, want a failure: %v", err, c.failed)
 			}
@@ -77,21 +88,20 @@ func TestFailedTestIsNotBuried(t *testing.T) {
 }
 
 func TestInterruptFailsNoTest(t *testing.T) {
-	dir, interrupt := t.TempDir(), make(chan os.Signal, 1)
-	interrupt <- os.Interrupt
+	dir := t.TempDir()
 	cutOff := strings.NewReader(`{"Action":"fail","Package":"a","Test":"TestCutOff"}` + "\nstage-exit 1\n")
 	var out strings.Builder
-	if err := record(dir, "unit", untilInterrupt{cutOff, interrupt}, &out); err != nil {
+	if err := record(dir, "unit", untilInterrupt{cutOff, func() bool { return true }}, &out); err != nil {
 		t.Fatal(err)
 	}
-	err := report(dir, false, &out)
+	err := report(dir, &out)
 	if got := out.String(); err == nil || strings.Contains(got, "TestCutOff") || !strings.Contains(got, "interrupted") {
 		t.Errorf("the report ends with %v:\n%s", err, got)
 	}
 }
 
 func TestReportWithoutStages(t *testing.T) {
-	if err := report(t.TempDir(), false, io.Discard); err == nil {
+	if err := report(t.TempDir(), io.Discard); err == nil {
 		t.Error("a run in which nothing ran has passed")
 	}
 }

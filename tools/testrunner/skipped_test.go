@@ -13,15 +13,14 @@ func TestSkipped(t *testing.T) {
 		stages []string
 		want   string // empty for an error
 	}{
-		{"tests and subtests", []string{lacking, many}, "-run=^(TestMany|TestNeeds)$\n./sample/good\n./sample/many\n"},
-		{"another stage has run one", []string{lacking, having, many}, "-run=^(TestMany)$\n./sample/many\n"},
+		{"tests and subtests", []string{lacking, many}, "-run=^(TestMany|TestNeeds)$ ./sample/good ./sample/many"},
+		{"another stage has run one", []string{lacking, having, many}, "-run=^(TestMany)$ ./sample/many"},
 		{"none", []string{having}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var out strings.Builder
-			err := printSkipped(recordAll(t, io.Discard, c.stages...), &out)
-			if out.String() != c.want || (err != nil) != (c.want == "") {
-				t.Errorf("got %q and %v, want %q", out.String(), err, c.want)
+			args, err := skippedIn(recordAll(t, io.Discard, c.stages...))
+			if got := strings.Join(args, " "); got != c.want || (err != nil) != (c.want == "") {
+				t.Errorf("got %q and %v, want %q", got, err, c.want)
 			}
 		})
 	}

@@ -22,6 +22,9 @@ const module = "github.com/meshswarm/meshswarm/"
 // stepwise is the package whose subtests each get a line of progress, because it makes up a whole stage.
 const stepwise = "integration/core"
 
+// warningMark begins a line of output that the summary repeats.
+const warningMark = "lab warning: "
+
 // The outcomes of a test, as `go test -json` calls them.
 const (
 	pass = "pass"
@@ -29,7 +32,7 @@ const (
 	skip = "skip"
 )
 
-// stage is the recorded result of one stage of scripts/test/run.sh.
+// stage is the recorded result of a row, of a preparation, or of a stage of scripts/test/run.sh.
 type stage struct {
 	Name  string
 	Began time.Time
@@ -44,12 +47,20 @@ type stage struct {
 	CPU map[string]float64
 	// Commit is what the stage has tested (scripts/test/stages.sh). It is empty without git.
 	Commit string
-	// Prepares is set if the stage makes what later ones need, and Reused if its result is from an earlier run.
-	Prepares, Reused bool
+
+	// A report of rows adds these. isMissing is set if the row has no result, and isEarlier if its result is from an
+	// earlier run. failedBefore are the failures of earlier attempts on the same commit.
+	isMissing, isEarlier bool
+	failedBefore         []string
 }
 
 func (s stage) passed() bool {
 	return s.Ended && s.Code == 0 && !slices.ContainsFunc(s.Results, result.failed)
+}
+
+// hasFailed is not the opposite of passed: a stage that was interrupted before any failure has done neither.
+func (s stage) hasFailed() bool {
+	return (s.Ended && s.Code != 0) || slices.ContainsFunc(s.Results, result.failed)
 }
 
 // result is the outcome of a test, or of a package that has failed outside its tests. Test is empty for a package.
@@ -115,6 +126,7 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 	}
 	r.Took = time.Since(r.Began)
 	if r.Code != 0 {
+		r.failRunning(func(string) bool { return true })    // their stage was ended at its limit
 		if !slices.ContainsFunc(r.Results, result.failed) { // otherwise it would bury their output
 			fmt.Fprint(progress, excerpt(r.text))
 		}
@@ -126,13 +138,13 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 // untilInterrupt reads the output of a stage up to Ctrl-C, and discards the rest, so that interrupted tests do not
 // count as failed.
 type untilInterrupt struct {
-	output    io.Reader
-	interrupt <-chan os.Signal
+	output        io.Reader
+	isInterrupted func() bool
 }
 
 func (u untilInterrupt) Read(p []byte) (int, error) {
 	n, err := u.output.Read(p)
-	if len(u.interrupt) == 0 {
+	if !u.isInterrupted() {
 		return n, err
 	}
 	_, err = io.Copy(io.Discard, u.output)
@@ -190,10 +202,6 @@ func (s stage) save(dir string) error {
 func (r *recorder) read(line string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if line == "stage-prepares\n" {
-		r.Prepares = true
-		return
-	}
 	if n, _ := fmt.Sscanf(line, "stage-exit %d %s", &r.Code, &r.Commit); n > 0 {
 		r.Ended = true
 		return
@@ -208,8 +216,9 @@ func (r *recorder) read(line string) {
 	if _, err := fmt.Sscanf(e.Output, cpuLine, &seconds); err == nil {
 		r.CPU[key[0]] += seconds
 	}
-	if text, ok := strings.CutPrefix(strings.TrimSpace(e.Output), "lab warning: "); ok {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("%s %s: %s", key[0], key[1], text))
+	if text, ok := strings.CutPrefix(strings.TrimSpace(e.Output), warningMark); ok {
+		source := cmp.Or(result{Package: key[0], Test: key[1]}.name(), r.Name)
+		r.Warnings = append(r.Warnings, source+": "+text)
 	}
 	if e.FailedBuild != "" {
 		r.running[key] = append(r.running[key], r.compiled[e.FailedBuild]...)
@@ -251,11 +260,8 @@ func (r *recorder) end(x result) {
 
 // endPackage records the result of a package, and fails those of its tests that a panic or the time limit has cut off.
 func (r *recorder) endPackage(p result, output []string) {
-	byName := func(a, b [2]string) int { return cmp.Compare(a[1], b[1]) }
-	for _, key := range slices.SortedFunc(maps.Keys(r.running), byName) {
-		if key[0] == p.Package && p.Outcome == fail {
-			r.end(result{Package: key[0], Test: key[1], Outcome: fail})
-		}
+	if p.Outcome == fail {
+		r.failRunning(func(pkg string) bool { return pkg == p.Package })
 	}
 	if p.Outcome == pass && !slices.ContainsFunc(r.Results, func(x result) bool { return x.Package == p.Package }) {
 		p.Outcome, output = fail, append(output, "the stage's filter matches no test of "+p.Package+"\n")
@@ -267,6 +273,16 @@ func (r *recorder) endPackage(p result, output []string) {
 		fmt.Fprint(r.progress, excerpt(output))
 		if !slices.ContainsFunc(r.Results, func(x result) bool { return x.Package == p.Package && x.Outcome == fail }) {
 			r.Results = append(r.Results, p) // it does not compile, leaks goroutines, or ran nothing
+		}
+	}
+}
+
+// failRunning fails the tests that have begun and not ended, in the chosen packages.
+func (r *recorder) failRunning(isChosen func(pkg string) bool) {
+	byName := func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }
+	for _, key := range slices.SortedFunc(maps.Keys(r.running), byName) {
+		if isChosen(key[0]) && key[1] != "" {
+			r.end(result{Package: key[0], Test: key[1], Outcome: fail})
 		}
 	}
 }

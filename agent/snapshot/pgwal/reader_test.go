@@ -210,6 +210,8 @@ func TestTornControl(t *testing.T) {
 }
 
 // FuzzRead: whatever the files have, a batch is a prefix of what follows the last record.
+//
+//test:tags fuzzed
 func FuzzRead(f *testing.F) {
 	seed := newServer(f)
 	f.Add(seed.controlFile()[:300], append(seed.commit(10), seed.commit(testPage)...))

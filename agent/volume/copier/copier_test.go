@@ -377,6 +377,8 @@ func TestForgedOwnerIsIgnored(t *testing.T) {
 }
 
 // Records cross the end of the reader's buffer at every offset.
+//
+//test:tags unraced
 func TestLongBase(t *testing.T) {
 	for shift := range 50 {
 		var file bytes.Buffer

@@ -263,6 +263,8 @@ func TestRefusals(t *testing.T) {
 }
 
 // FuzzPlan: a plan has each stage after those that it uses, and only absolute paths to write to.
+//
+//test:tags fuzzed
 func FuzzPlan(f *testing.F) {
 	for _, c := range plans {
 		f.Add(c.text)

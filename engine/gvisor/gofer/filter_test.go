@@ -16,6 +16,8 @@ import (
 )
 
 // The C library's locks pass four arguments to futex, so the filter sees arbitrary values as the other two.
+//
+//test:tags unraced
 func TestFilterAllowsLocksOfLibc(t *testing.T) {
 	const arbitrary = 0x7f00_1234_5678
 	servers := map[string]seccomp.SyscallRules{

@@ -20,8 +20,6 @@ const (
 	envDevice = "MESHSWARM_TEST_DEVICE" // tun or veth: what kind of device tasks get; default what the node chooses
 	// envRuntime is the --oci-runtime of labs with built-in engines; default what the node chooses.
 	envRuntime = "MESHSWARM_TEST_RUNTIME"
-	// envRootlessFollows is set if a later stage runs the tests without privileges.
-	envRootlessFollows = "MESHSWARM_TEST_ROOTLESS_FOLLOWS"
 )
 
 // EngineHost returns the address of the engine under test. By default that is a built-in engine, which needs less than
@@ -103,14 +101,5 @@ func AsRoot(t testing.TB, what string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		skiptest.Elsewhere(t, "only root may %s", what)
-	}
-}
-
-// OnlyOnce skips the test if a later stage will run it without privileges. It is for tests that gain nothing from a
-// second run as root, usually because their nodes have their own engines. `make test-long` runs them in both stages.
-func OnlyOnce(t testing.TB) {
-	t.Helper()
-	if os.Getenv(envRootlessFollows) != "" && !skiptest.Thorough() {
-		skiptest.Elsewhere(t, "scripts/test/rootless.sh runs this test with an unprivileged account")
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // trixieDir is where scripts/test/trixie.sh installs Debian 13.
-const trixieDir = "bin/_trixie"
+const trixieDir = "bin/_systems/trixie"
 
 // TrixieEngine is a container engine of Debian 13.
 type TrixieEngine struct {

@@ -6,8 +6,8 @@ import "os"
 // because `make test-all` must cover every scenario without it.
 func Thorough() bool { return os.Getenv("MESHSWARM_TEST_LONG") != "" }
 
-// Once reports whether .ci/run runs the tests. They then do not repeat a scenario with further runtimes, accounts or
-// releases. `make test-all` does. To leave out a whole test, use NotInCI.
+// Once reports whether a row of CI runs the tests. They then do not repeat a scenario with further runtimes, accounts
+// or releases. The other rows do. To leave out a whole test, use NotInCI.
 func Once() bool { return os.Getenv("MESHSWARM_TEST_ONCE") != "" }
 
 // Rounds returns how often a test repeats something: many times in `make test-long`, and otherwise a few.

@@ -1,8 +1,8 @@
 // Package skiptest provides the five reasons for which a test may be skipped. Tests do not call Skip themselves, which
 // a test in tools/house enforces.
 //
-// CI sets MESHSWARM_TEST_STRICT=1. In this strict mode Lacks and Lab fail the test, and tools/testrunner fails the run
-// if a test was skipped in every stage that includes it. Only NotInCI is excused.
+// The rows of tools/testrunner set MESHSWARM_TEST_STRICT=1. In this strict mode Lacks and Lab fail the test. A run also
+// fails if a test was skipped in every row that includes it. Only NotInCI is excused, and only in CI.
 package skiptest
 
 import (
@@ -34,7 +34,7 @@ func Program(t testing.TB, name, debianPackage string) string {
 	return path
 }
 
-// Elsewhere skips a test that another stage runs, for example as another account or with another engine.
+// Elsewhere skips a test that another row runs, for example as another account or with another engine.
 func Elsewhere(t testing.TB, format string, args ...any) {
 	t.Helper()
 	t.Skipf(format, args...)
