@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/portrange"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
@@ -176,15 +177,32 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 			}
 		}
 	}
-	if t.Readiness != nil {
-		for _, port := range t.Readiness.Published {
-			if !slices.Contains(listens, port) {
-				return reason.Sprintf("a task %s%d, although the one before it did: its published port refuses "+
-					"clients", state.NotListening, port)
-			}
+	for _, port := range v.awaitedPublished(t) {
+		if !slices.Contains(listens, port) {
+			return reason.Sprintf("a task %s%d, although the one before it did: its published port refuses clients",
+				state.NotListening, port)
 		}
 	}
 	return listensElsewhere(t)
+}
+
+// awaitedPublished returns the targets of published ports that a task had to listen on at its start. After the stop of
+// its stack it has also waited for other ports, but its node does not report those.
+func (v *taskView) awaitedPublished(t *state.Task) (ports []uint16) {
+	if t.Readiness == nil || len(t.Readiness.Published) == 0 {
+		return nil
+	}
+	revision := v.Revision(t.ServiceID, t.SpecVersion)
+	if revision == nil {
+		return nil
+	}
+
+	for _, p := range portrange.Singles(state.PublishedTCP(revision.Endpoint)) {
+		if port := uint16(p.TargetPort); slices.Contains(t.Readiness.Published, port) {
+			ports = append(ports, port)
+		}
+	}
+	return ports
 }
 
 // listensElsewhere returns a warning if a running task listens on other ports than that of a site.
