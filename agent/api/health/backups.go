@@ -51,13 +51,14 @@ func stateOnlyProblem(omitted []state.BackupGap) Problem {
 	return Problem{
 		Severity: Warning, Kind: KindSwarm, Topic: "backup volumes", Command: "meshswarm backup --volumes",
 		Text: "has no volumes in its off-site backup, so a recovery would lack " + list + ": include volumes",
+		Code: CodeBackupGap,
 	}
 }
 
 // gapProblem describes a gap that IsMissing. backups is nil if `backup --outside` is not set up, so that only single
 // services have off-site stores.
 func gapProblem(g api.Gap, backups *state.BackupStatus) Problem {
-	p := Problem{Severity: Warning, Kind: KindService, ID: g.Service, Name: g.Service}
+	p := Problem{Severity: Warning, Kind: KindService, ID: g.Service, Name: g.Service, Code: CodeBackupGap}
 	var subject reason.Message
 
 	switch {

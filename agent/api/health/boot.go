@@ -15,7 +15,7 @@ import (
 func bootProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) {
 	for _, n := range stats {
 		if n.NoBoot {
-			p := nodeWarning(nodes, n.ID, "boot")
+			p := nodeWarning(nodes, n.ID, CodeNoBoot, "boot")
 			p.Text = "will not start after a reboot: as root, enable lingering for its account (loginctl " +
 				"enable-linger) or install cron; then run `node add` again, or run this command on its machine"
 			p.Command = "meshswarm boot on"
@@ -32,7 +32,7 @@ func shutdownProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 		if n.ShutdownRisk == "" || !slices.ContainsFunc(stats.VolumeSets, holdsCopied) {
 			continue
 		}
-		p := nodeWarning(nodes, n.ID, "shutdown")
+		p := nodeWarning(nodes, n.ID, CodeShutdown, "shutdown")
 		p.Text = "has too little time to stop when its machine shuts down"
 		if n.ShutdownRisk == api.ShutdownUnordered {
 			p.Text = "does not run in its systemd unit, so a shutdown does not wait for it"
@@ -63,7 +63,7 @@ func graceProblems(
 			continue
 		}
 
-		p := nodeWarning(nodes, n.ID, "grace")
+		p := nodeWarning(nodes, n.ID, CodeShutdown, "grace")
 		p.Text = fmt.Sprintf("kills its tasks %s after its machine begins to shut down, but service %s has a "+
 			"stop_grace_period of %s", time.Duration(n.StopSeconds)*time.Second, services[i].Spec.Name,
 			state.StopGrace(&services[i].Spec.TaskTemplate))
@@ -77,7 +77,7 @@ func graceProblems(
 func rebootProblems(nodes []swarm.Node) (found []Problem) {
 	for _, n := range nodes {
 		if state.IsDrainedForReboot(&n.Spec) {
-			p := nodeWarning(nodes, n.ID, "reboot")
+			p := nodeWarning(nodes, n.ID, CodeNodeInactive, "reboot")
 			p.Severity, p.Text = Info, "is drained for a reboot: if that command has ended, run it again"
 			p.Command = "meshswarm node reboot " + n.ID
 			found = append(found, p)

@@ -15,7 +15,7 @@ import (
 func budgetProblems(nodes []swarm.Node, services []swarm.Service, stats []api.NodeStats) (found []Problem) {
 	for _, n := range stats {
 		for _, s := range n.Shortages {
-			p := nodeWarning(nodes, n.ID, "traffic budget")
+			p := nodeWarning(nodes, n.ID, CodeTrafficBudget, "traffic budget")
 			p.Text = shortageText(s, serviceWords(services, s.Service), size(n.TrafficBudget.Size))
 			p.Command = "meshswarm node logs " + nodeWord(nodes, p)
 			found = append(found, p)

@@ -17,12 +17,15 @@ func certificateProblems(sites []api.Site, now time.Time) (found []Problem) {
 	for _, s := range sites {
 		if s.AuthProblem != "" {
 			found = append(found, Problem{Severity: Error, Kind: KindSite, ID: s.URL, Name: s.Route,
-				Text: because("rejects every visitor", s.AuthProblem), Command: "meshswarm web ls"})
+				Text: because("rejects every visitor", s.AuthProblem), Command: "meshswarm web ls", Code: CodeSiteAuth})
 			if s.State == api.SiteReady {
 				continue
 			}
 		}
-		p := Problem{Severity: Error, Kind: KindSite, ID: s.Host, Name: s.Host, Command: "meshswarm web ls"}
+		p := Problem{
+			Severity: Error, Kind: KindSite, ID: s.Host, Name: s.Host, Command: "meshswarm web ls",
+			Code: CodeCertificate,
+		}
 		end := s.Expires.UTC().Format("2006-01-02 15:04 MST")
 		switch {
 		case s.State == api.SitePending:

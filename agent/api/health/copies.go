@@ -65,8 +65,21 @@ func followsMove(service string, sets []*state.VolumeSet) bool {
 func (c *setCheck) add(severity, topic, command, format string, args ...any) {
 	c.found = append(c.found, Problem{
 		Severity: severity, Kind: KindVolume, ID: c.ID, Name: c.Name(), Command: command,
-		Text: fmt.Sprintf(format, args...), Topic: topic,
+		Text: fmt.Sprintf(format, args...), Topic: topic, Code: setCode(topic),
 	})
+}
+
+// setCode returns the code for a topic of a set. All other topics are about its snapshots and their copies.
+func setCode(topic string) Code {
+	switch word, _, _ := strings.Cut(topic, " "); word {
+	case "holder", "move":
+		return CodeVolumeHolder
+	case "failover", "migration":
+		return CodeVolumeFailover
+	case "fork", "former":
+		return CodeVolumeLeftover
+	}
+	return CodeVolumeCopy
 }
 
 func (c *setCheck) node(id string) swarm.Node {

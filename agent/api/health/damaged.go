@@ -17,7 +17,7 @@ func damageProblems(nodes []swarm.Node) (found []Problem) {
 		labels := n.Description.Engine.Labels
 		for _, key := range slices.Sorted(maps.Keys(labels)) {
 			if strings.HasPrefix(key, jsonfile.DamagedLabel) {
-				p := nodeWarning(nodes[i:], n.ID, key)
+				p := nodeWarning(nodes[i:], n.ID, CodeDamaged, key)
 				p.Text, p.Command = labels[key], "meshswarm node logs "+n.ID
 				p.outline = "has a damaged image " + reason.Hidden
 				if strings.HasSuffix(key, jsonfile.Damaged) {

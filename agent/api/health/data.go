@@ -27,6 +27,7 @@ func pathProblems(
 			p := Problem{
 				Severity: severity, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: topic,
 				Command: "meshswarm service ps " + s.Spec.Name,
+				Code:    CodeFilesLeft,
 			}
 			p.setText(reason.Sprintf(format, args...))
 			if !slices.ContainsFunc(out, func(o Problem) bool { return o.ID == p.ID && o.Topic == p.Topic }) {
@@ -101,6 +102,7 @@ func copylessProblems(services []swarm.Service, stats api.Stats, now time.Time) 
 				Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "copies",
 				Text:    "asks for copies, but has no files in a volume: mount a named volume where it keeps its data",
 				Command: "meshswarm service inspect " + s.Spec.Name,
+				Code:    CodeVolumeCopy,
 			})
 		}
 	}
@@ -207,6 +209,7 @@ func diskProblems(nodes []swarm.Node, stats api.Stats) (out []Problem) {
 		out = append(out, Problem{
 			Severity: Error, Kind: KindNode, ID: n.ID, Name: name, Topic: "disk", Text: text,
 			Command: "meshswarm node logs " + name,
+			Code:    CodeDiskFails,
 		})
 	}
 	return out
@@ -215,7 +218,7 @@ func diskProblems(nodes []swarm.Node, stats api.Stats) (out []Problem) {
 // backupProblems reports failing off-site backups. It also suggests backups to a swarm that replicates volumes, but has
 // only one manager.
 func backupProblems(nodes []swarm.Node, stats api.Stats, now time.Time) []Problem {
-	p := Problem{Kind: KindSwarm, Topic: "backups", Command: "meshswarm backup --help"}
+	p := Problem{Kind: KindSwarm, Topic: "backups", Command: "meshswarm backup --help", Code: CodeBackup}
 	managers := slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return n.ManagerStatus == nil })
 	switch b := stats.Backups; {
 	case b == nil && len(managers) == 1 &&

@@ -39,7 +39,7 @@ func failedDeploy(d api.FailedDeploy) Problem {
 	}
 	return Problem{
 		Severity: Warning, Kind: KindSwarm, Topic: fmt.Sprint("deploy ", d.Stack, " ", d.Number), Text: text,
-		Command: "meshswarm stack history " + d.Stack,
+		Command: "meshswarm stack history " + d.Stack, Code: CodeDeployFailed,
 	}
 }
 

@@ -14,7 +14,7 @@ func leftOutProblems(s *swarm.Service) (all []Problem) {
 	for _, p := range leftOut {
 		all = append(all, Problem{
 			Severity: Warning, Text: p.Without(), outline: "runs without a device " + reason.Hidden,
-			Command: "service explain", Topic: "device " + p.Entry,
+			Command: "service explain", Topic: "device " + p.Entry, Code: CodeDevice,
 		})
 	}
 	return all

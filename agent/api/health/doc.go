@@ -3,7 +3,7 @@
 // says what the loss of all machines would cost.
 //
 // Read fetches everything that the checks need from a manager (swarm.go); the rest has no IO and no state. The checks
-// also work with the filtered objects that viewers get. To add one, write it in the file of its topic, and call it from
-// problem.go. The dashboard and notifications get their texts through the allowlist (public.go): list the fields that a
-// new check reads in agent/api/allowlist.
+// also work with the filtered objects that viewers get. To add one, write it in the file of its topic, give its
+// problem a code (code.go), and call it from problem.go. The dashboard and notifications get their texts through the
+// allowlist (public.go): list the fields that a new check reads in agent/api/allowlist.
 package health

@@ -47,6 +47,7 @@ func refusalProblems(services []swarm.Service, traffic []api.Traffic) (found []P
 			Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name,
 			Text:    "refuses connections from " + text + ": check that it listens on the port that they use",
 			Command: "meshswarm service logs --tail 50 " + s.Spec.Name,
+			Code:    CodeRefusals,
 		})
 	}
 	return found
@@ -86,6 +87,7 @@ func failingSiteProblems(
 		}
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name, p.Topic = KindService, s.ID, s.Spec.Name, "sites"
+			p.Code = CodeSiteFails
 			found = append(found, p)
 		}
 	}
@@ -149,6 +151,6 @@ func metricsProblems(stats api.Stats) []Problem {
 	}
 	return []Problem{{
 		Severity: Warning, Kind: KindSwarm, Text: because("cannot collect metrics on this manager", stats.MetricsError),
-		Command: "meshswarm node logs self", Topic: "metrics",
+		Command: "meshswarm node logs self", Topic: "metrics", Code: CodeMetrics,
 	}}
 }

@@ -16,7 +16,7 @@ import (
 // imageProblems reports the images that would be lost with one node.
 func imageProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 	for _, l := range stats.LoneImages {
-		p := nodeWarning(nodes, l.NodeID, "image "+l.Image)
+		p := nodeWarning(nodes, l.NodeID, CodeLoneImage, "image "+l.Image)
 		name, _, _ := strings.Cut(l.Image, "@")
 		p.Text = fmt.Sprintf("has the only copy of image %s, which is not known to be in any registry (%s): push it "+
 			"to a registry, or save it there and load it on another node", name, cmp.Or(l.Error, "it is being copied"))
@@ -41,6 +41,7 @@ func loginProblems(services []swarm.Service, refused []api.RefusedLogin) (found 
 					"--with-registry-auth",
 					cmp.Or(l.Error, "the registry refuses its login")),
 				Command: "meshswarm service update --with-registry-auth " + name,
+				Code:    CodeRegistryLogin,
 			})
 		}
 	}

@@ -12,7 +12,7 @@ func logProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) {
 		if n.LogsNotKept == "" {
 			continue
 		}
-		p := nodeWarning(nodes, n.ID, "logs")
+		p := nodeWarning(nodes, n.ID, CodeLogs, "logs")
 		p.Text = "cannot keep logs, because writing to its data directory fails: they are lost with their tasks"
 		p.Command = "meshswarm node logs " + nodeWord(nodes, p)
 		if n.LogsNotKept == api.LogsDiskFull {

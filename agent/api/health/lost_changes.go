@@ -14,6 +14,7 @@ func lossProblems(lost *api.LostChanges) []Problem {
 	}
 	return []Problem{{
 		Severity: Warning, Kind: KindSwarm, Topic: "lost changes", Command: "meshswarm swarm update --dismiss-loss",
+		Code: CodeLostChanges,
 		Text: fmt.Sprintf("has lost %s, when its damaged state was repaired on %s: deploy your stacks again, check "+
 			"secrets and nodes, and then dismiss this warning", lost, lost.Repaired.UTC().Format(time.DateOnly)),
 	}}

@@ -23,7 +23,7 @@ type machineUse struct {
 func machineProblems(nodes []swarm.Node, services []swarm.Service, stats []api.NodeStats) (found []Problem) {
 	var uses []*machineUse
 	for _, n := range stats {
-		node := nodeWarning(nodes, n.ID, "ports of the machine")
+		node := nodeWarning(nodes, n.ID, CodeMachinePort, "ports of the machine")
 		var ofContainers []api.MachinePort
 
 		for _, p := range n.MachinePorts {
@@ -82,6 +82,7 @@ func (u *machineUse) problem(spec *swarm.ServiceSpec) Problem {
 		Severity: Error, Kind: KindService, ID: u.service, Name: spec.Name, Topic: "machine refuses",
 		Text:    "was refused " + what + ": if it needs that, " + remedy,
 		Command: "meshswarm service explain " + spec.Name,
+		Code:    CodeMachinePort,
 	}
 	if u.stillOpen {
 		p.Topic = "machine is open"

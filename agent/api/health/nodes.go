@@ -31,8 +31,10 @@ func managerProblems(nodes []swarm.Node) []Problem {
 	case reachable < managers && reachable <= managers/2+1:
 		p.Text = fmt.Sprintf("has only %d of %d managers available, and loses its quorum if one more fails", reachable,
 			managers)
+		p.Code = CodeQuorumAtRisk
 	case managers == 2:
 		p.Text = "has 2 managers, and loses its quorum if either fails: promote a third, or demote one"
+		p.Code = CodeTwoManagers
 	default:
 		return nil
 	}
@@ -57,32 +59,42 @@ func nodeProblems(n swarm.Node, names map[string]int, tasks []swarm.Task) []Prob
 	switch message := n.Status.Message; {
 	case n.Status.State == swarm.NodeStateDown:
 		p.Severity, p.Text = Error, because("is down", message)
+		p.Code = CodeNodeDown
 	case CannotStart(&n):
 		p.Severity, p.Text = Error, because("cannot run tasks", message)+"; fix that, or keep it as a node without "+
 			"tasks: `meshswarm node update --availability drain "+word+"`"
 		p.Command = "meshswarm doctor " + word
+		p.Code = CodeNodeUnusable
 	case n.Status.State == swarm.NodeStateDisconnected:
 		p.Severity, p.Text = Error, because("cannot run tasks", message)
 		p.Command = "meshswarm node logs " + word
+		p.Code = CodeNodeUnusable
 	case n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityUnreachable:
 		p.Severity, p.Text = Error, "is a manager that the leader cannot reach"
 		p.Command = "meshswarm node logs " + word
+		p.Code = CodeNodeDown
 	case n.Status.State != swarm.NodeStateReady:
 		p.Severity, p.Text = Warning, "has not reported to the leader yet"
+		p.Code = CodeNodeDown
 		runsThere := func(t swarm.Task) bool { return t.NodeID == n.ID && t.Status.State == swarm.TaskStateRunning }
 		if slices.ContainsFunc(tasks, runsThere) {
 			p.Text += ", so its tasks count as running, but may be gone"
 		}
 	case reason.NodeMessage(&n).Code == reason.Cloned:
 		p.Severity, p.Text = Warning, message
+		p.Code = CodeNodeCloned
 	case reason.NodeMessage(&n).Code == reason.SetAside:
 		p.Severity, p.Text = Warning, because("has a problem", message)
+		p.Code = CodeDamaged
 	case message != "":
 		p.Severity, p.Text = Warning, because("accepts no new tasks", message)
+		p.Code = CodeNodeUnusable
 	case n.Spec.Availability == swarm.NodeAvailabilityDrain:
 		p.Severity, p.Text = Info, "is drained, and runs no tasks"
+		p.Code = CodeNodeInactive
 	case n.Spec.Availability == swarm.NodeAvailabilityPause:
 		p.Severity, p.Text = Info, "is paused, and accepts no new tasks"
+		p.Code = CodeNodeInactive
 	default:
 		return nil
 	}
@@ -90,8 +102,8 @@ func nodeProblems(n swarm.Node, names map[string]int, tasks []swarm.Task) []Prob
 }
 
 // nodeWarning returns a warning about a node, without its text.
-func nodeWarning(nodes []swarm.Node, id, topic string) Problem {
-	p := Problem{Severity: Warning, Kind: KindNode, ID: id, Name: id, Topic: topic}
+func nodeWarning(nodes []swarm.Node, id string, code Code, topic string) Problem {
+	p := Problem{Severity: Warning, Kind: KindNode, ID: id, Name: id, Code: code, Topic: topic}
 	if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == id }); i >= 0 {
 		p.Name = cmp.Or(nodes[i].Description.Hostname, id)
 	}
@@ -104,7 +116,7 @@ func clockProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) 
 		if n.ClockAhead == 0 {
 			continue
 		}
-		p, side := nodeWarning(nodes, n.ID, "clock"), "ahead of"
+		p, side := nodeWarning(nodes, n.ID, CodeClock, "clock"), "ahead of"
 		if n.ClockAhead < 0 {
 			side = "behind"
 		}

@@ -42,6 +42,7 @@ func optionProblems(s *swarm.Service, tasks []*swarm.Task, nodes map[string]*swa
 			p := Problem{
 				Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: topic,
 				Command: "meshswarm service inspect " + s.Spec.Name,
+				Code:    CodeOptionIgnored,
 			}
 			p.setText(slices.MinFunc(texts, byText))
 			all = append(all, p)

@@ -14,6 +14,7 @@ func overlapProblems(stats api.Stats) (found []Problem) {
 		text := "uses a subnet that is also in use elsewhere: " + o.Text()
 		found = append(found, Problem{
 			Severity: severity, Kind: KindSwarm, Text: text, Command: o.Remedy(), Topic: o.Remedy(),
+			Code: CodeSubnetOverlap,
 		})
 	}
 	return found

@@ -32,7 +32,7 @@ func overloadProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Proble
 	var elections []int
 	for _, n := range stats {
 		for _, p := range paceProblems(n.ID, n.Pace) {
-			p.Name = nodeWarning(nodes, n.ID, p.Topic).Name
+			p.Name = nodeWarning(nodes, n.ID, p.Code, p.Topic).Name
 			p.Command = "meshswarm node ps " + nodeWord(nodes, p)
 			found = append(found, p)
 		}
@@ -46,6 +46,7 @@ func overloadProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Proble
 			Severity: Warning, Kind: KindSwarm, Topic: "elections", Command: "meshswarm doctor network",
 			Text: fmt.Sprintf("has had %d elections in five minutes, because its managers answer each other too "+
 				"late, and changes wait during each: %s", slices.Min(elections), ElectionRemedy),
+			Code: CodeElections,
 		})
 	}
 	return found
@@ -53,17 +54,18 @@ func overloadProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Proble
 
 // paceProblems returns the problems of a node that does not keep up, without their names and commands.
 func paceProblems(id string, pace api.Pace) (found []Problem) {
-	add := func(topic, text string) {
-		found = append(found, Problem{Severity: Warning, Kind: KindNode, ID: id, Topic: topic, Text: text})
+	add := func(code Code, topic, text string) {
+		found = append(found, Problem{Severity: Warning, Kind: KindNode, ID: id, Code: code, Topic: topic, Text: text})
 	}
 	if pace.Starved {
-		add("processor", "is short of processor time, so its tasks are slow, and unhealthy ones are replaced later: "+
-			"move tasks to other nodes, add processors, or check whether its provider or a CPU quota throttles it")
+		add(CodeProcessor, "processor", "is short of processor time, so its tasks are slow, and unhealthy ones are "+
+			"replaced later: move tasks to other nodes, add processors, or check whether its provider or a CPU quota "+
+			"throttles it")
 	}
 	if pace.RaftWrite >= slowWrite {
-		add("slow disk", fmt.Sprintf("is a manager with a slow disk: a write takes %.1f s, which delays changes and "+
-			"elections; move tasks that write a lot to other nodes, give it a faster disk, or make another node a "+
-			"manager instead", pace.RaftWrite))
+		add(CodeSlowDisk, "slow disk", fmt.Sprintf("is a manager with a slow disk: a write takes %.1f s, which delays "+
+			"changes and elections; move tasks that write a lot to other nodes, give it a faster disk, or make "+
+			"another node a manager instead", pace.RaftWrite))
 	}
 	return found
 }
@@ -114,7 +116,7 @@ func Leaderless(managers []api.ManagerProbe) []Problem {
 	if text := OldManagers(managers); text != "" {
 		found = append(found, Problem{
 			Severity: Error, Kind: KindSwarm, Topic: "versions", Text: text + ": " + OldManagersRemedy,
-			Command: leader.Command,
+			Command: leader.Command, Code: CodeNoLeader,
 		})
 	}
 	for _, m := range managers {

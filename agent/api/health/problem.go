@@ -41,6 +41,8 @@ type Problem struct {
 	Text string
 	// Command explains the problem.
 	Command string
+	// Code says what is wrong, for programs.
+	Code Code
 	// Topic tells apart the problems of an object that begin and end independently. Problems with the same topic are
 	// stages of the same trouble: failing tasks are missing in one moment, and replaced in the next. A long-lasting
 	// problem needs its own topic, or notifications would mistake later problems for it.
@@ -65,7 +67,7 @@ const noLeaderUntil = "has no leader that this manager can reach: running tasks 
 // NoLeader is the problem of a swarm whose managers cannot list anything. Leaderless also names the cause.
 func NoLeader() Problem {
 	return Problem{
-		Severity: Error, Kind: KindSwarm, Topic: "leader", Command: "meshswarm doctor",
+		Severity: Error, Kind: KindSwarm, Topic: "leader", Command: "meshswarm doctor", Code: CodeNoLeader,
 		Text: noLeaderUntil + "run, and answer each other in time",
 	}
 }

@@ -13,8 +13,12 @@ import (
 
 var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
+// lines returns a line for each problem, and another for a problem without a code, which no test expects.
 func lines(found []Problem) (out []string) {
 	for _, p := range found {
+		if p.Code == "" && p.Severity != "" {
+			out = append(out, "the next problem has no code")
+		}
 		out = append(out, fmt.Sprintf("%s %s %s %s | %s", p.Severity, p.Kind, p.Name, p.Text, p.Command))
 	}
 	return out

@@ -18,6 +18,7 @@ func recordProblems(records map[string]state.HostRecords) (found []Problem) {
 		p := Problem{
 			Severity: Warning, Kind: KindSite, Topic: "dns", Command: cmp.Or(r.Command, "meshswarm web ls"),
 			Text: "has a DNS problem: " + r.Problem,
+			Code: CodeDNSRecord,
 		}
 		if !r.Unused.IsZero() {
 			p.Severity, p.Topic = Info, "unused records"

@@ -9,7 +9,10 @@ import (
 
 // rehearsalProblems reports a `backup --verify` that has failed, is overdue, or could not start a database.
 func rehearsalProblems(v state.Verification, now time.Time) []Problem {
-	p := Problem{Severity: Warning, Kind: KindSwarm, Topic: "backup rehearsal", Command: "meshswarm backup --verify"}
+	p := Problem{
+		Severity: Warning, Kind: KindSwarm, Topic: "backup rehearsal", Command: "meshswarm backup --verify",
+		Code: CodeRehearsal,
+	}
 	ago := func(t time.Time) time.Duration { return max(now.Sub(t), 0).Round(time.Minute) }
 	grace := min(v.Every, 6*time.Hour) + 2*v.Took
 	switch {

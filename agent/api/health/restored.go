@@ -85,7 +85,7 @@ func ownerProblems(stats api.Stats) []Problem {
 		codes = append(codes, s.Reasons.Of(s.Copy(state.OffSite).Err).Code)
 	}
 
-	p := Problem{Severity: Error, Kind: KindSwarm, Topic: "owner", Command: takeOver}
+	p := Problem{Severity: Error, Kind: KindSwarm, Topic: "owner", Command: takeOver, Code: CodeTakeOver}
 	switch {
 	case stats.OnHold:
 		p.Text = "was restored from a backup, and runs no cron jobs and sends no notifications: unless this is a " +

@@ -52,7 +52,7 @@ func lostHookProblem(s *swarm.Service, tasks []*swarm.Task) Problem {
 	for _, t := range tasks {
 		if t.Labels[state.LabelHook] == state.PreStartName && isUnreachable(t) &&
 			reason.UpdateMessage(s).Code == reason.HookRuns {
-			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "hook",
+			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "hook", Code: CodeUpdate,
 				Text: "is not updated, because its " + state.PreStartName + " is " + t.Status.Err}
 		}
 	}
@@ -63,7 +63,7 @@ func lostHookProblem(s *swarm.Service, tasks []*swarm.Task) Problem {
 func preStopProblem(tasks []*swarm.Task, now time.Time) Problem {
 	for _, t := range tasks {
 		if reason.TaskErr(t).Code == reason.PreStopFailed && now.Sub(t.Status.Timestamp) < recent {
-			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "pre_stop",
+			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "pre_stop", Code: CodePreStop,
 				Text: "stopped a task even though its " + t.Status.Err}
 		}
 	}

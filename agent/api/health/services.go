@@ -189,8 +189,10 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 		own = vanishedProblem(s, vanished)
 	case state.Scheduled(&s.Spec):
 		own = runProblem(all.Runs[s.ID], c, now)
+		own.Code = CodeCronRun
 	case len(replicas) > 0 || len(tasks) == 0: // otherwise the update says why there are none
 		own = taskProblem(s, c, now)
+		own.Code = cmp.Or(own.Code, CodeTasksMissing)
 		own.outline = reason.Shown(reason.Sprintf("%s: %s", runsText(s), reason.Foreign(own.Text)))
 	}
 	rollback := all.Stats.Reasons.Of(all.Stats.Rollbacks[s.ID])
@@ -268,7 +270,7 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		if c.failures > 1 {
 			times = fmt.Sprintf("%d tasks have failed", c.failures)
 		}
-		return Problem{Severity: Warning, Command: explains(c.failed),
+		return Problem{Severity: Warning, Command: explains(c.failed), Code: CodeTaskFailed,
 			Text: because(fmt.Sprintf("%s, but %s in the last %.0f minutes", runs, times, recent.Minutes()),
 				taskText(c.failed))}
 	case missing && c.starting != nil:
@@ -277,7 +279,7 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		return Problem{Severity: Warning, Text: runs, Command: "service explain"}
 	case c.interrupted != nil && status.DesiredTasks > 0:
 		text := because(runs+", and one was replaced", taskText(c.interrupted))
-		return Problem{Severity: Info, Text: text, Command: ps}
+		return Problem{Severity: Info, Text: text, Command: ps, Code: CodeTaskFailed}
 	}
 	return Problem{}
 }
@@ -302,7 +304,7 @@ func runningProblem(c tally) Problem {
 		return Problem{}
 	}
 	return Problem{Severity: Warning, Text: because("runs, but has problems", taskText(c.troubled)),
-		Command: "service ps --no-trunc", Topic: "running"}
+		Command: "service ps --no-trunc", Topic: "running", Code: CodeTaskTrouble}
 }
 
 // explains returns the command that says why a task has failed: its log, if its program has run.
@@ -319,7 +321,7 @@ func explains(t *swarm.Task) string {
 func updateProblem(s *swarm.Service, rollbackCause string, now time.Time) Problem {
 	u := cmp.Or(s.UpdateStatus, &swarm.UpdateStatus{})
 	message := reason.UpdateMessage(s)
-	p := Problem{Command: "service ps --no-trunc", Topic: "update"}
+	p := Problem{Command: "service ps --no-trunc", Topic: "update", Code: CodeUpdate}
 	switch u.State {
 	case swarm.UpdateStatePaused:
 		p.Severity, p.Text = Error, because("has stopped in the middle of an update", u.Message)

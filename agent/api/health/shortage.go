@@ -42,33 +42,36 @@ func size(bytes uint64) string { return units.BytesSize(float64(bytes)) }
 // shortageProblems finds the nodes that are running out of disk space, inodes or memory, or cannot write.
 func shortageProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 	for _, n := range stats.Nodes {
-		add := func(severity, topic, command, text string) {
+		add := func(severity string, code Code, topic, command, text string) {
 			if severity == "" {
 				return
 			}
-			p := nodeWarning(nodes, n.ID, topic)
+			p := nodeWarning(nodes, n.ID, code, topic)
 			p.Severity, p.Text = severity, text
 			p.Command = "meshswarm " + command + nodeWord(nodes, p)
 			found = append(found, p)
 		}
-		remedy := "`meshswarm system prune " + nodeWord(nodes, nodeWarning(nodes, n.ID, "")) + "` deletes its build " +
-			"cache and the images that nothing needs; if that is not enough, remove volumes or enlarge the disk"
+		node := nodeWord(nodes, nodeWarning(nodes, n.ID, CodeDiskSpace, ""))
+		remedy := "`meshswarm system prune " + node + "` deletes its build cache and the images that nothing needs; " +
+			"if that is not enough, remove volumes or enlarge the disk"
 		for i, d := range n.Disks {
 			topic := fmt.Sprint("disk ", i)
-			add(shortage(spaceLimits, d.Free, d.Size), topic+" space", "system df ", fmt.Sprintf(
+			add(shortage(spaceLimits, d.Free, d.Size), CodeDiskSpace, topic+" space", "system df ", fmt.Sprintf(
 				"has %s of %s left on the disk with %s, and tasks cannot write or start when it is full: %s",
 				size(d.Free), size(d.Size), d.Path, remedy))
-			add(shortage(inodeLimits, d.FreeInodes, d.Inodes), topic+" inodes", "system df ", fmt.Sprintf(
+			inodes := shortage(inodeLimits, d.FreeInodes, d.Inodes)
+			add(inodes, CodeDiskSpace, topic+" inodes", "system df ", fmt.Sprintf(
 				"has %d of %d inodes left on the disk with %s, and no files can be created when they run out: %s",
 				d.FreeInodes, d.Inodes, d.Path, remedy))
 			// The engine's directory may be read-only for the node alone. diskProblems knows better.
 			if d.ReadOnly && i == 0 && stats.FailingDisks[n.ID] == "" {
-				add(Error, "disk", "node logs ", fmt.Sprintf("cannot write to %s, because its disk is read-only: see "+
-					"`dmesg` there for the cause, then repair the file system and mount it again", d.Path))
+				add(Error, CodeDiskFails, "disk", "node logs ", fmt.Sprintf(
+					"cannot write to %s, because its disk is read-only: see `dmesg` there for the cause, then repair "+
+						"the file system and mount it again", d.Path))
 			}
 		}
 		free := n.MemoryTotal - min(n.Memory, n.MemoryTotal)
-		add(shortage(memoryLimits, free, n.MemoryTotal), "memory", "node ps ", fmt.Sprintf(
+		add(shortage(memoryLimits, free, n.MemoryTotal), CodeMemory, "memory", "node ps ", fmt.Sprintf(
 			"has %s of %s of memory left, and the kernel kills processes when it runs out; its tasks use %s: set "+
 				"memory limits for them, move some to other nodes, or add memory",
 			size(free), size(n.MemoryTotal), size(n.Tasks.Memory)))

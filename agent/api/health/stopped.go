@@ -23,6 +23,7 @@ func withoutStopped(found []Problem, services []swarm.Service) []Problem {
 			waiting = append(waiting, Problem{
 				Severity: Info, Kind: KindService, ID: s.ID, Name: s.Spec.Name,
 				Text: "starts when its dependencies run", Command: "meshswarm service explain " + s.Spec.Name,
+				Code: CodeTasksMissing,
 			})
 		}
 	}
@@ -41,6 +42,7 @@ func sleepProblems(services []swarm.Service, sleepers map[string]api.Sleeper) (f
 		p := Problem{
 			Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "sleep",
 			Command: "meshswarm service inspect " + s.Spec.Name,
+			Code:    CodeKeptAwake,
 		}
 		p.setText(reason.Public("keeps its stack from sleeping, because it has no idle time: deploy the whole stack " +
 			"with x-sleep"))

@@ -16,6 +16,7 @@ func expiryProblems(users []api.ExpiringUser, now time.Time) (found []Problem) {
 		p := Problem{
 			Severity: Warning, Kind: KindSwarm, Topic: "user " + u.Name,
 			Command: "meshswarm access update --expiry 2160h " + u.Name,
+			Code:    CodeUserExpires,
 		}
 		span := strings.ToLower(units.HumanDuration(u.Expires.Sub(now).Abs()))
 		p.Text = fmt.Sprintf("ends the access of %s in %s: an admin can renew it, and its file stays valid",

@@ -36,6 +36,7 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats api.Stat
 		p := Problem{
 			Severity: Info, Kind: KindService, ID: services[i].ID, Name: u.Service,
 			Command: "meshswarm volume inspect " + u.Name, Topic: "volume " + u.Name,
+			Code: CodeVolumeDuplicate,
 		}
 		var others []string
 		for _, id := range u.Nodes {
@@ -90,7 +91,7 @@ func awaitsVanished(tasks []*swarm.Task) *swarm.Task {
 
 // vanishedProblem is like taskProblem, for the result of awaitsVanished.
 func vanishedProblem(s *swarm.Service, t *swarm.Task) Problem {
-	p := Problem{Severity: Error, Command: "service ps --no-trunc"}
+	p := Problem{Severity: Error, Command: "service ps --no-trunc", Code: CodeTasksMissing}
 	p.setText(reason.Sprintf("%s: one %s", runsText(s), reason.TaskErr(t)))
 	return p
 }

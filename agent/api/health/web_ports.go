@@ -23,11 +23,13 @@ func webPortProblems(nodes []swarm.Node, closed []api.ClosedPort) (found []Probl
 			Text: fmt.Sprintf("cannot serve sites on port %d: %s: free the port, or move sites to other ports",
 				c.Port, c.Error),
 			Command: "meshswarm swarm update --web-http-port 8000 --web-https-port 8443",
+			Code:    CodeWebPort,
 		}
 		if c.Privileged {
 			p.Text = fmt.Sprintf("cannot serve sites on port %d, which needs privileges: run this once on its machine",
 				c.Port)
 			p.Command = state.AllowPorts(uint32(c.Port))
+			p.Code = CodePrivilegedPort
 		}
 		found = append(found, p)
 	}
@@ -38,7 +40,7 @@ func webPortProblems(nodes []swarm.Node, closed []api.ClosedPort) (found []Probl
 func balancerProblems(nodes []swarm.Node, stats []api.NodeStats) (found []Problem) {
 	for _, n := range stats {
 		if n.RefusedBalancer != "" {
-			p := nodeWarning(nodes, n.ID, "load balancer")
+			p := nodeWarning(nodes, n.ID, CodeLoadBalancer, "load balancer")
 			p.Text = "refuses the load balancer at " + n.RefusedBalancer + ", which does not send the PROXY " +
 				"protocol: turn that on there, also for health checks, or take its address off the swarm's list"
 			p.Command = "meshswarm swarm update --web-proxy-protocol-from ADDRESSES"
@@ -64,6 +66,7 @@ func limitedProxyProblems(services []swarm.Service, sites []api.SiteStats) (foun
 				Text: "has refused requests for " + route + " that seem to come through a proxy, whose visitors all " +
 					"share one rate limit: if you use a CDN or a load balancer, list it as a trusted proxy",
 				Command: "meshswarm swarm update --web-trusted-proxies ADDRESSES",
+				Code:    CodeLoadBalancer,
 			})
 		}
 	}

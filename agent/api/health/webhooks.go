@@ -7,6 +7,7 @@ func FailingWebhook(name, why string) Problem {
 	return Problem{
 		Severity: Warning, Kind: KindSwarm, Topic: "webhook " + name, Command: "meshswarm notify test " + name,
 		Text: because("cannot send notifications to webhook "+name, why),
+		Code: CodeWebhook,
 	}
 }
 
