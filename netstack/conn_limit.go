@@ -41,9 +41,3 @@ func (l *connLimit) Release(client netip.Addr) {
 		delete(l.clients, client)
 	}
 }
-
-func (l *connLimit) count() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.used
-}

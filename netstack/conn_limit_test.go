@@ -37,3 +37,9 @@ func TestConnLimitIsFair(t *testing.T) {
 		t.Error("four greedy clients left nothing for the fifth")
 	}
 }
+
+func (l *connLimit) count() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.used
+}

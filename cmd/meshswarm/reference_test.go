@@ -17,7 +17,7 @@ import (
 func TestReference(t *testing.T) {
 	const path = "../../docs/reference/commands.md"
 	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
-	want := manpage.Markdown(manpage.Entries(p.App()))
+	want := referencePage(manpage.Entries(p.App()))
 	if updatetest.Requested(t).Results {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -37,7 +37,7 @@ func TestReference(t *testing.T) {
 func TestReferenceNamesEachOption(t *testing.T) {
 	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
 	all := manpage.Entries(p.App())
-	page := manpage.Markdown(all)
+	page := referencePage(all)
 	sectionOf := func(name string) string {
 		_, section, _ := strings.Cut(page, "\n## "+name+"\n")
 		section, _, _ = strings.Cut(section, "\n## ")

@@ -1,4 +1,4 @@
-// Package manpage writes the manual pages and docs/reference/commands.md from the tree of commands.
+// Package manpage writes the manual pages from the tree of commands.
 package manpage
 
 import (
@@ -16,35 +16,35 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
 
-// entry is one command in the reference and the manual.
-type entry struct {
+// Entry is one command in the reference and the manual.
+type Entry struct {
 	Name    string // "meshswarm service create"
 	Usage   string // one line
-	args    string
-	about   string // paragraphs; indented ones are examples
-	aliases []string
-	Flags   []flagEntry
-	below   []string // names of its subcommands
+	Args    string
+	About   string // paragraphs; indented ones are examples
+	Aliases []string
+	Flags   []Flag
+	Below   []string // names of its subcommands
 }
 
-// flagEntry is one flag: "-d, --detach", the type of its value or "", its description.
-type flagEntry struct{ Names, kind, Usage string }
+// Flag is one flag: "-d, --detach", the type of its value or "", its description.
+type Flag struct{ Names, Kind, Usage string }
 
 // Entries lists all visible commands, each group before its subcommands, in the order of the help.
-func Entries(app *cli.App) []entry {
-	top := entry{Name: app.Name, Usage: app.Usage, Flags: flagEntries(app.Flags)}
-	var all []entry
-	var walk func(parent *entry, commands []*cli.Command)
-	walk = func(parent *entry, commands []*cli.Command) {
+func Entries(app *cli.App) []Entry {
+	top := Entry{Name: app.Name, Usage: app.Usage, Flags: flagEntries(app.Flags)}
+	var all []Entry
+	var walk func(parent *Entry, commands []*cli.Command)
+	walk = func(parent *Entry, commands []*cli.Command) {
 		for _, c := range commands {
 			if c.Hidden {
 				continue
 			}
-			e := entry{
-				Name: parent.Name + " " + c.Name, Usage: c.Usage, args: c.ArgsUsage, about: c.Description,
-				aliases: c.Aliases, Flags: flagEntries(c.Flags),
+			e := Entry{
+				Name: parent.Name + " " + c.Name, Usage: c.Usage, Args: c.ArgsUsage, About: c.Description,
+				Aliases: c.Aliases, Flags: flagEntries(c.Flags),
 			}
-			parent.below = append(parent.below, e.Name)
+			parent.Below = append(parent.Below, e.Name)
 			at := len(all)
 			all = append(all, e)
 			walk(&e, c.Subcommands)
@@ -52,10 +52,10 @@ func Entries(app *cli.App) []entry {
 		}
 	}
 	walk(&top, app.Commands)
-	return append([]entry{top}, all...)
+	return append([]Entry{top}, all...)
 }
 
-func flagEntries(declared []cli.Flag) (out []flagEntry) {
+func flagEntries(declared []cli.Flag) (out []Flag) {
 	for _, f := range declared {
 		if v, ok := f.(cli.VisibleFlag); ok && !v.IsVisible() {
 			continue
@@ -69,25 +69,25 @@ func flagEntries(declared []cli.Flag) (out []flagEntry) {
 		if at := strings.LastIndexByte(left, ' '); at > 0 && !strings.HasPrefix(left[at+1:], "--") {
 			names, kind = left[:at], left[at+1:]
 		}
-		out = append(out, flagEntry{names, kind, usage})
+		out = append(out, Flag{Names: names, Kind: kind, Usage: usage})
 	}
 	return out
 }
 
-// synopsis is the command line in one line.
-func (e entry) synopsis() string {
+// Synopsis is the command line in one line.
+func (e Entry) Synopsis() string {
 	out := e.Name
 	if len(e.Flags) > 0 {
 		out += " [OPTIONS]"
 	}
-	if len(e.below) > 0 {
+	if len(e.Below) > 0 {
 		return out + " COMMAND"
 	}
-	return strings.TrimSpace(out + " " + e.args)
+	return strings.TrimSpace(out + " " + e.Args)
 }
 
 // manual is a command's manual page, in the format of man(7).
-func manual(e entry, usages map[string]string) string {
+func manual(e Entry, usages map[string]string) string {
 	text := strings.NewReplacer(`\`, `\e`, "-", `\-`)
 	line := func(s string) string { // a dot or quote at the beginning of a line is a request to roff
 		s = text.Replace(s)
@@ -100,20 +100,20 @@ func manual(e entry, usages map[string]string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH %q 1 \"\" \"meshswarm %s\" \"meshswarm\"\n", strings.ToUpper(page), command.Version)
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n.SH SYNOPSIS\n.B %s\n%s\n", text.Replace(page), line(e.Usage),
-		text.Replace(e.Name), line(strings.TrimSpace(strings.TrimPrefix(e.synopsis(), e.Name))))
-	if len(e.aliases) > 0 {
-		fmt.Fprintf(&b, ".SH ALIASES\n%s\n", line(strings.Join(e.aliases, ", ")))
+		text.Replace(e.Name), line(strings.TrimSpace(strings.TrimPrefix(e.Synopsis(), e.Name))))
+	if len(e.Aliases) > 0 {
+		fmt.Fprintf(&b, ".SH ALIASES\n%s\n", line(strings.Join(e.Aliases, ", ")))
 	}
-	if e.about != "" {
+	if e.About != "" {
 		b.WriteString(".SH DESCRIPTION\n.nf\n")
-		for _, l := range strings.Split(strings.TrimSpace(e.about), "\n") {
+		for _, l := range strings.Split(strings.TrimSpace(e.About), "\n") {
 			b.WriteString(line(l) + "\n")
 		}
 		b.WriteString(".fi\n")
 	}
-	if len(e.below) > 0 {
+	if len(e.Below) > 0 {
 		b.WriteString(".SH COMMANDS\n")
-		for _, name := range e.below {
+		for _, name := range e.Below {
 			fmt.Fprintf(&b, ".TP\n.BR %s (1)\n%s\n", text.Replace(strings.ReplaceAll(name, " ", "-")),
 				line(usages[name]))
 		}
@@ -122,8 +122,8 @@ func manual(e entry, usages map[string]string) string {
 		b.WriteString(".SH OPTIONS\n")
 		for _, f := range e.Flags {
 			fmt.Fprintf(&b, ".TP\n\\fB%s\\fR", text.Replace(f.Names))
-			if f.kind != "" {
-				fmt.Fprintf(&b, " \\fI%s\\fR", text.Replace(f.kind))
+			if f.Kind != "" {
+				fmt.Fprintf(&b, " \\fI%s\\fR", text.Replace(f.Kind))
 			}
 			b.WriteString("\n" + line(f.Usage) + "\n")
 		}

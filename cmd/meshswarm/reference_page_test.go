@@ -1,4 +1,4 @@
-package manpage
+package main
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/manpage"
 )
 
 const (
@@ -27,24 +28,25 @@ type reference struct {
 	// cell escapes the text of a table's cell.
 	cell *strings.Replacer
 	// common are the options that are described once for all commands.
-	common []flagEntry
+	common []manpage.Flag
 	// described are the commands so far, each with only the options that its own table has.
-	described []entry
+	described []manpage.Entry
 }
 
-// Markdown is the reference of all commands, docs/reference/commands.md. TestReference keeps it current. Unlike the
-// help, it describes once what several commands share, and links there.
-func Markdown(all []entry) string {
+// referencePage is the reference of all commands, docs/reference/commands.md. Unlike the help, it describes once what
+// several commands share, and links there.
+func referencePage(all []manpage.Entry) string {
 	r := &reference{common: commonFlags(all), cell: strings.NewReplacer("|", `\|`, "\n", " ", "<", `\<`,
 		// Defaults that depend on the account are shown as root's.
 		command.DefaultDataDir(), "/var/lib/meshswarm", command.DefaultLabDir(), "~/.local/state/meshswarm/lab",
-		command.DefaultSocket(), "/run/meshswarm/meshswarm.sock", DefaultDir(), "/usr/local/share/man")}
+		command.DefaultSocket(), "/run/meshswarm/meshswarm.sock", manpage.DefaultDir(), "/usr/local/share/man")}
 	r.WriteString(introduction)
 	r.writeOverview(all)
 
 	for i, e := range all[1:] {
 		fmt.Fprintf(r, "\n## %s\n", e.Name)
-		if first := slices.IndexFunc(all[:i+1], e.sameHelp); first >= 0 {
+		isSame := func(other manpage.Entry) bool { return sameHelp(e, other) }
+		if first := slices.IndexFunc(all[:i+1], isSame); first >= 0 {
 			fmt.Fprintf(r, "\nThe same as %s.\n", link(all[first].Name, all[first].Name))
 			r.writeAliases(e)
 			continue
@@ -55,12 +57,12 @@ func Markdown(all []entry) string {
 }
 
 // writeOverview writes the program's own section, which lists the top-level commands, and the common options.
-func (r *reference) writeOverview(all []entry) {
+func (r *reference) writeOverview(all []manpage.Entry) {
 	top := all[0]
-	fmt.Fprintf(r, "\n## %s\n\n%s.\n\n```\n%s\n```\n", top.Name, r.cell.Replace(top.Usage), top.synopsis())
+	fmt.Fprintf(r, "\n## %s\n\n%s.\n\n```\n%s\n```\n", top.Name, r.cell.Replace(top.Usage), top.Synopsis())
 	r.WriteString("\n| command | |\n|---|---|\n")
 	for _, e := range all {
-		if slices.Contains(top.below, e.Name) {
+		if slices.Contains(top.Below, e.Name) {
 			fmt.Fprintf(r, "| %s | %s |\n", link(lastWord(e.Name), e.Name), r.cell.Replace(e.Usage))
 		}
 	}
@@ -70,18 +72,18 @@ func (r *reference) writeOverview(all []entry) {
 	r.writeFlags(r.common)
 }
 
-func (r *reference) writeCommand(e entry) {
+func (r *reference) writeCommand(e manpage.Entry) {
 	fmt.Fprintf(r, "\n%s.\n", r.cell.Replace(e.Usage))
-	if len(e.below) == 0 {
-		fmt.Fprintf(r, "\n```\n%s\n```\n", e.synopsis())
+	if len(e.Below) == 0 {
+		fmt.Fprintf(r, "\n```\n%s\n```\n", e.Synopsis())
 	}
 	r.writeAliases(e)
-	if e.about != "" {
-		fmt.Fprintf(r, "\n```text\n%s\n```\n", strings.TrimSpace(e.about))
+	if e.About != "" {
+		fmt.Fprintf(r, "\n```text\n%s\n```\n", strings.TrimSpace(e.About))
 	}
 
 	var below []string
-	for _, name := range e.below {
+	for _, name := range e.Below {
 		below = append(below, link(lastWord(name), name))
 	}
 	r.writeList("Commands:", below)
@@ -93,11 +95,11 @@ func (r *reference) writeCommand(e entry) {
 		_, own = split(own, shared)
 	}
 	r.writeFlags(own)
-	r.described = append(r.described, entry{Name: e.Name, Flags: own})
+	r.described = append(r.described, manpage.Entry{Name: e.Name, Flags: own})
 }
 
 // mostAlike returns the earlier command whose table has the most of some options, and those options.
-func (r *reference) mostAlike(options []flagEntry) (like entry, shared []flagEntry) {
+func (r *reference) mostAlike(options []manpage.Flag) (like manpage.Entry, shared []manpage.Flag) {
 	for _, e := range r.described {
 		if both, _ := split(options, e.Flags); len(both) > len(shared) {
 			like, shared = e, both
@@ -106,9 +108,9 @@ func (r *reference) mostAlike(options []flagEntry) (like entry, shared []flagEnt
 	return like, shared
 }
 
-func (r *reference) writeAliases(e entry) {
-	if len(e.aliases) > 0 {
-		fmt.Fprintf(r, "\nAlso: `%s`.\n", strings.Join(e.aliases, "`, `"))
+func (r *reference) writeAliases(e manpage.Entry) {
+	if len(e.Aliases) > 0 {
+		fmt.Fprintf(r, "\nAlso: `%s`.\n", strings.Join(e.Aliases, "`, `"))
 	}
 }
 
@@ -119,25 +121,25 @@ func (r *reference) writeList(title string, items []string) {
 	}
 }
 
-func (r *reference) writeFlags(options []flagEntry) {
+func (r *reference) writeFlags(options []manpage.Flag) {
 	if len(options) > 0 {
 		r.WriteString("\n| option | |\n|---|---|\n")
 	}
 	for _, f := range options {
-		fmt.Fprintf(r, "| `%s` | %s |\n", strings.TrimSpace(f.Names+" "+f.kind), r.cell.Replace(f.Usage))
+		fmt.Fprintf(r, "| `%s` | %s |\n", strings.TrimSpace(f.Names+" "+f.Kind), r.cell.Replace(f.Usage))
 	}
 }
 
 // sameHelp reports whether two commands are one command under two names, such as `deploy` and `stack deploy`.
-func (e entry) sameHelp(other entry) bool {
-	return e.Usage == other.Usage && e.args == other.args && e.about == other.about &&
-		slices.Equal(e.Flags, other.Flags) && slices.Equal(e.below, other.below)
+func sameHelp(e, other manpage.Entry) bool {
+	return e.Usage == other.Usage && e.Args == other.Args && e.About == other.About &&
+		slices.Equal(e.Flags, other.Flags) && slices.Equal(e.Below, other.Below)
 }
 
 // commonFlags returns the options that many commands have. An option is left out unless most options with its names
 // have its description, so that the table never suggests one meaning for an option like --force.
-func commonFlags(all []entry) (common []flagEntry) {
-	uses, usesOfNames := map[flagEntry]int{}, map[string]int{}
+func commonFlags(all []manpage.Entry) (common []manpage.Flag) {
+	uses, usesOfNames := map[manpage.Flag]int{}, map[string]int{}
 	for _, e := range all {
 		for _, f := range e.Flags {
 			uses[f]++
@@ -150,14 +152,14 @@ func commonFlags(all []entry) (common []flagEntry) {
 			common = append(common, f)
 		}
 	}
-	slices.SortFunc(common, func(a, b flagEntry) int {
+	slices.SortFunc(common, func(a, b manpage.Flag) int {
 		return cmp.Or(cmp.Compare(lastWord(a.Names), lastWord(b.Names)), cmp.Compare(a.Names, b.Names))
 	})
 	return common
 }
 
 // split divides options into those that a table has, and the rest.
-func split(options, table []flagEntry) (in, rest []flagEntry) {
+func split(options, table []manpage.Flag) (in, rest []manpage.Flag) {
 	for _, f := range options {
 		if slices.Contains(table, f) {
 			in = append(in, f)
@@ -169,7 +171,7 @@ func split(options, table []flagEntry) (in, rest []flagEntry) {
 }
 
 // spellings returns each option's names as code, such as `-f`/`--filter`.
-func spellings(options []flagEntry) (all []string) {
+func spellings(options []manpage.Flag) (all []string) {
 	for _, f := range options {
 		all = append(all, "`"+strings.ReplaceAll(f.Names, ", ", "`/`")+"`")
 	}
