@@ -13,7 +13,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // elections is how many election timeouts other managers may take to elect a leader before the cluster counts as
@@ -154,7 +153,7 @@ func soleManager(v state.View, id, addr string) (former int, b state.Batch) {
 // of the off-site stores if they continue the old swarm.
 func withForcedGeneration(v state.View, ops []state.Op) []state.Op {
 	c := v.Cluster()
-	if c == nil || (c.Generation() == "" && !feature.Generations.At(v.Level())) {
+	if c == nil {
 		return ops
 	}
 

@@ -136,30 +136,25 @@ func TestForcedNewClusterImpossibleAfterCrash(t *testing.T) {
 	}
 }
 
-// A swarm at the last release's level keeps the names that this release reads, unless it was restored.
 func TestForcedClusterBeginsGeneration(t *testing.T) {
-	restored := &state.Cluster{ID: "swarm", Level: state.Oldest}
+	restored := &state.Cluster{ID: "swarm", Level: state.Level}
 	restored.BeginGeneration("", time.Now())
 
-	for name, c := range map[string]struct {
-		cluster *state.Cluster
-		begins  bool
-	}{
-		"an old swarm":          {&state.Cluster{ID: "swarm", Level: state.Oldest}, false},
-		"an old, restored one":  {restored, true},
-		"a swarm of this level": {&state.Cluster{ID: "swarm", Level: state.Level}, true},
+	for name, cluster := range map[string]*state.Cluster{
+		"a swarm that was never restored": {ID: "swarm", Level: state.Level},
+		"one of an earlier level":         {ID: "swarm", Level: state.Oldest - 1},
+		"a restored one":                  restored,
 	} {
 		store := state.New()
-		err := store.Apply(1, state.Batch{Ops: []state.Op{{Action: state.Create, Object: c.cluster}}})
+		err := store.Apply(1, state.Batch{Ops: []state.Op{{Action: state.Create, Object: cluster}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		before := store.View().Cluster().Generation()
 		ops := withForcedGeneration(store.View(), nil)
-		begins := len(ops) == 1 && ops[0].Object.(*state.Cluster).Generation() > before
-		if begins != c.begins {
-			t.Errorf("%s begins a generation: %t, want %t", name, begins, c.begins)
+		if len(ops) != 1 || ops[0].Object.(*state.Cluster).Generation() <= before {
+			t.Errorf("%s gets the changes %+v, want a generation after %q", name, ops, before)
 		}
 	}
 }

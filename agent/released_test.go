@@ -66,8 +66,6 @@ func TestReleasedMetrics(t *testing.T) {
 		}
 		today[f.GetName()] = strings.Join(append([]string{strings.ToLower(f.GetType().String())}, labels...), " ")
 	}
-	// The manual of 0.6 does not show this metric, so it could get the manual's word.
-	today["meshswarm_image_copies_total"] = today["meshswarm_image_transfers_total"]
 	releasedtest.Check(t, "metrics", today, func(was, now string) bool {
 		for _, word := range strings.Fields(was) {
 			if !slices.Contains(strings.Fields(now), word) {

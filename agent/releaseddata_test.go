@@ -80,11 +80,6 @@ func checkMigrated(t *testing.T, v state.View) {
 			t.Errorf("the deploy %s has no outcome", d.Key())
 		}
 	}
-	for _, set := range v.VolumeSets() {
-		if set.Policy.Active() && set.PolicyLevel < state.Oldest {
-			t.Errorf("the volumes %q have the defaults of level %d", set.Volumes, set.PolicyLevel)
-		}
-	}
 }
 
 // compareFiles compares the node's identity and assignments, and returns the sealer of its files.

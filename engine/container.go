@@ -52,8 +52,8 @@ type record struct {
 	// IDs identifies the user IDs that it was last started with (userns.IDs.Key). Records stored by 0.2
 	// have none.
 	IDs string `json:"ids,omitempty"`
-	// SharedLocks is set at every start. Without it, 0.6 and agent/migrate take a running container for one of
-	// 0.3 or earlier, whose file locks held only inside gVisor.
+	// SharedLocks is set at every start. Without it, agent/migrate takes a running container for one of 0.3 or
+	// earlier, whose file locks held only inside gVisor.
 	SharedLocks bool `json:"shared_locks,omitempty"`
 	guesses
 	// Secrets is the owner that the node has given to the files in a sandbox's volume, if that is not root.

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // hostnameFor returns Task.Hostname for a new task in a place: "" unless it belongs to a stack, and has data. A place
@@ -39,7 +38,7 @@ func (b *board) keepsHostnames(s *serviceInfo) bool {
 	if s == nil || s.service == nil || s.service.Spec.Labels[state.LabelStack] == "" {
 		return false
 	}
-	return b.cluster != nil && feature.InheritedHostnames.At(b.view.Level())
+	return b.cluster != nil
 }
 
 // writesData reports whether the tasks of a service write files that outlast them. last is the task that has run last

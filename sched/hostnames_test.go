@@ -12,18 +12,20 @@ import (
 const inStack = " label=" + state.LabelStack + "=shop"
 
 // hostnameScenario has two nodes, and a swarm at a level.
-func hostnameScenario(t *testing.T, level int) *scenario {
+func hostnameScenario(t *testing.T) *scenario {
 	s := &scenario{world: newWorld(t), specs: map[string]map[string][]string{}}
 	t.Cleanup(func() { s.close() })
-	s.setLevel(level)
 	s.play("network ingress ingress; node a; node b")
 	return s
 }
 
-func (s *scenario) setLevel(level int) {
-	c := s.store.View().Cluster().Clone()
-	c.Level = level
-	s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
+// forgetHostnames leaves all tasks without their host names, as they were stored before level 7.
+func (s *scenario) forgetHostnames() {
+	for _, old := range s.store.View().Tasks() {
+		task := old.Clone()
+		task.Hostname = ""
+		s.apply(state.Op{Action: state.Update, Object: task, Expected: old.Modified})
+	}
 }
 
 // play runs commands that are separated by semicolons.
@@ -46,14 +48,16 @@ func TestHostnameIsInherited(t *testing.T) {
 		"rm mq; work; service mq",
 	}
 
-	for origin, level := range map[string]int{"new": state.Level, "of the last release": state.Oldest} {
+	for origin, isOld := range map[string]bool{"new": false, "stored without a name": true} {
 		for _, event := range events {
 			t.Run(origin+"/"+event, func(t *testing.T) {
-				s := hostnameScenario(t, level)
+				s := hostnameScenario(t)
 				s.play("service mq volume=data" + inStack + settle)
+				if isOld {
+					s.forgetHostnames()
+				}
 				first := s.task("mq", 1)
 
-				s.setLevel(state.Level)
 				s.play("think" + settle)
 				if got := s.task("mq", 1); got.ID != first.ID || got.Hostname != first.Hostname {
 					t.Fatalf("the upgrade has changed the task %+v to %+v", first, got)
@@ -72,18 +76,19 @@ func TestHostnameIsInherited(t *testing.T) {
 	}
 }
 
-func TestHostnameWaitsForItsLevel(t *testing.T) {
-	s := hostnameScenario(t, state.Oldest)
+func TestStoredReplacementInheritsHostname(t *testing.T) {
+	s := hostnameScenario(t)
 	s.play("service mq volume=data" + inStack + "; work")
+	s.forgetHostnames()
 	first := s.task("mq", 1)
 
 	s.play("node " + first.NodeID + " state=down; think; advance 10m")
+	s.forgetHostnames()
 	waiting := s.task("mq", 1)
 	if waiting.ID == first.ID || waiting.Hostname != "" {
 		t.Fatalf("the replacement is %+v, want one without a host name", waiting)
 	}
 
-	s.setLevel(state.Level)
 	s.report(first.ID, "shutdown", "rebooted")
 	s.play("node " + first.NodeID + " state=ready; work; advance 2m; work")
 	if got := s.task("mq", 1); got.ID != waiting.ID || got.Hostname != first.DefaultHostname() {
@@ -92,7 +97,7 @@ func TestHostnameWaitsForItsLevel(t *testing.T) {
 }
 
 func TestPlacesHaveTheirOwnHostnames(t *testing.T) {
-	s := hostnameScenario(t, state.Level)
+	s := hostnameScenario(t)
 	s.play("service mq replicas=2 volume=data" + inStack + "; service each mode=global volume=own" + inStack + "; work")
 
 	seen := map[string]bool{"": true}
@@ -111,7 +116,7 @@ func TestPlacesHaveTheirOwnHostnames(t *testing.T) {
 }
 
 func TestHookTakesNoHostname(t *testing.T) {
-	s := hostnameScenario(t, state.Level)
+	s := hostnameScenario(t)
 	s.play(`service mq volume=data label=meshswarm.pre_start=[{"command":["a"]}]` + inStack + "; work")
 
 	tasks := s.store.View().Tasks()
@@ -151,7 +156,7 @@ func TestOnlyDataKeepsAHostname(t *testing.T) {
 		"cache":                     {paths: unnamed("/tmp", nil)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := hostnameScenario(t, state.Level)
+			s := hostnameScenario(t)
 			spec := serviceSpec("mq", nil)
 			spec.TaskTemplate.ContainerSpec.Mounts = c.mounts
 			if !c.noStack {

@@ -11,7 +11,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -228,7 +227,7 @@ func (r rotations) restore(
 // rememberEarlier records the content of a version that was retired before the swarm kept such records, unless a later
 // version has brought that content back.
 func rememberEarlier(v state.View, c state.Content) []state.Op {
-	if !feature.RotatedContents.At(v.Level()) || v.Cluster() == nil || v.Cluster().Rotated.IsFull() {
+	if v.Cluster() == nil || v.Cluster().Rotated.IsFull() {
 		return nil
 	}
 

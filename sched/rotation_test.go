@@ -89,18 +89,12 @@ func TestRotationEnds(t *testing.T) {
 	l.eventually("removal of the old version", func(v state.View) bool { return v.Secret("old") == nil })
 }
 
-// A version that was retired before the swarm's level is remembered from then on, until its content is valid again.
+// A version that was retired without a record is remembered, until its content is valid again.
 func TestRotatedContentIsRemembered(t *testing.T) {
 	l := newRotationTest(t)
 	name, leaked := state.ContentName{Kind: state.KindSecret, Name: "pw"}, []byte("leaked")
 	l.change(func(v state.View) state.Object { return v.Secret("old") },
 		func(o state.Object) { o.(*state.Secret).Spec.Data = leaked })
-	if l.store.View().Cluster().Rotated != nil {
-		t.Error("it is stored below its level")
-	}
-
-	l.change(func(v state.View) state.Object { return v.Cluster() },
-		func(o state.Object) { o.(*state.Cluster).Level = state.Level })
 	l.eventually("the record", func(v state.View) bool { return v.Cluster().Rotated.Has(name, leaked) })
 
 	l.updates("b", swarm.UpdateStatePaused)

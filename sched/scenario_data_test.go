@@ -34,10 +34,6 @@ func (s *scenario) dataCommand(f []string) string {
 			p.Path, p.Volume = at, fmt.Sprintf("%s.unnamed-%08d", f[2], len(at))
 		}
 		s.keep(f[1], p)
-	case "level": // level old|new: whether the swarm has nodes of the last release
-		c := s.store.View().Cluster().Clone()
-		c.Level = map[string]int{"old": state.Oldest, "new": state.Level}[f[1]]
-		s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 	case "forget": // forget VOLUME: `volume rm --force` of a volume that was on a removed node
 		c := s.store.View().Cluster().Clone()
 		c.LostVolumes = slices.DeleteFunc(c.LostVolumes, func(l state.LostVolume) bool { return l.Name == f[1] })

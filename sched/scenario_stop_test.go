@@ -33,7 +33,7 @@ func (s *scenario) stackCommand(f []string) {
 		case "start":
 			c.Starting = true
 		case "wake": // a start for which clients wait
-			c.Start(state.Level, s.clock.Now(), "a client")
+			c.Start(s.clock.Now(), "a client")
 		}
 		ops = append(ops, state.Op{Action: state.Update, Object: c, Expected: old.Modified})
 	}

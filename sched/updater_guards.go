@@ -18,7 +18,7 @@ func (u *updater) keepGuards(present *state.Service, previous *swarm.ServiceSpec
 
 	sites := u.b.sites()
 	siteguard.KeepInRollback(sites, previous)
-	if sites.Inherits && sites.HasGuards() && !u.b.isSetAside(u.b.cluster) {
+	if sites.HasGuards() && !u.b.isSetAside(u.b.cluster) {
 		u.draft.put(u.b.cluster.Clone())
 	}
 }

@@ -46,8 +46,6 @@ func (s *scenario) backupCommand(f []string) (printed string) {
 		set, _ := v.FindVolumeSet(volumeRef(f[1]))
 		s.applyAny(VolumePlanner(v, s.clock.Now()).GiveUp(set))
 		return ""
-	case "level": // level old|new
-		c.Level = map[string]int{"old": state.Oldest, "new": state.Level}[f[1]]
 	case "state", "volumes":
 		c.Backups = &state.Backups{Store: []byte("file"), Volumes: f[0] == "volumes"}
 	case "stop":

@@ -24,18 +24,16 @@ func pacedSet(t *testing.T) (s *scenario, run func(lines ...string) *state.Volum
 	return s, run
 }
 
-// A leader of 0.6 reads PolicyLevel, and would stop adapting the snapshots of a set with a lower one.
 func TestReplicationAdapts(t *testing.T) {
 	s, run := pacedSet(t)
 	check := func(what string, set *state.VolumeSet) {
-		if p := set.Policy; !p.AutoPause || !p.AutoEvery || set.PolicyLevel != state.Oldest {
-			t.Errorf("%s has the policy %+v of level %d, want one that adapts", what, p, set.PolicyLevel)
+		if p := set.Policy; !p.AutoPause || !p.AutoEvery {
+			t.Errorf("%s has the policy %+v, want one that adapts", what, p)
 		}
 	}
 	check("a new set", run())
 
 	stored := run().Clone()
-	stored.PolicyLevel = 0
 	stored.Policy.AutoPause, stored.Policy.AutoEvery = false, false
 	s.apply(state.Op{Action: state.Update, Object: stored, Expected: stored.Modified})
 	check("a set that was stored with fixed intervals", run("leader"))

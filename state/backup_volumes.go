@@ -153,7 +153,6 @@ const (
 	GapFiles     GapCause = "files"      // a project's files are in an image; Name is their path in the task
 
 	GapTooLarge GapCause = "too-large" // a project's path does not fit, and the user has not decided (BackupIfItFits)
-	GapOldNodes GapCause = "old-nodes" // the backup needs a level that the swarm has not reached
 	GapMachine  GapCause = "machine"   // DataMachine
 	GapShared   GapCause = "shared"    // DataShared
 	GapDropped  GapCause = "dropped"   // DataDropped; Name is its path in the task

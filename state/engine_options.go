@@ -28,7 +28,7 @@ func (g MissingOption) Entry() swarm.PluginDescription {
 	return swarm.PluginDescription{Type: "MeshswarmLacks", Name: string(g)}
 }
 
-// In reports whether a node has the gap. A node before 0.6 reports none, and rejects the task.
+// In reports whether a node has the gap.
 func (g MissingOption) In(d *swarm.NodeDescription) bool {
 	return slices.Contains(d.Engine.Plugins, g.Entry())
 }

@@ -51,7 +51,7 @@ const (
 	VolumesRemove = "remove"
 	VolumesPrune  = "prune"
 	// VolumesCompare makes the node compare the volume VolumeRequest.Name with its starting files now. The answer lists
-	// the volume unless it is unchanged. A node of 0.6 refuses it.
+	// the volume unless it is unchanged.
 	VolumesCompare = "compare"
 	// VolumesRelease makes the node release a cluster volume, whose ID is VolumeRequest.Name.
 	VolumesRelease = "release"

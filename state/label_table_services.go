@@ -97,13 +97,13 @@ var serviceLabels = label.Table{
 		Protection: label.Unprotected, Rollback: label.Reverted,
 	},
 	{
-		Key: LabelUpdateSnapshot, On: label.Service, Needs: feature.UpdateSnapshots,
+		Key: LabelUpdateSnapshot, On: label.Service, Needs: feature.Base,
 		Syntax:   label.OneOf(SnapshotOptional),
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
 		Protection: label.Unprotected, Rollback: label.Reverted,
 	},
 	{
-		Key: LabelSleep, On: label.Service, Needs: feature.Sleep,
+		Key: LabelSleep, On: label.Service, Needs: feature.Base,
 		Syntax:   label.Must(isDurationFrom(MinSleep), "be a duration of at least 1s, such as 15m"),
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
 		Protection: label.Unprotected, Rollback: label.Reverted,
@@ -206,7 +206,7 @@ var serviceLabels = label.Table{
 		Protection: label.Backup, Rollback: label.WithData,
 	},
 	{ // the backup goes to the swarm's store, which no deployer reads
-		Key: LabelMountBackup, Suffix: "TARGET", On: label.Service, Needs: feature.InPlaceBackups,
+		Key: LabelMountBackup, Suffix: "TARGET", On: label.Service, Needs: feature.Base,
 		Syntax:   checkMountBackup,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Kept,
 		Protection: label.Backup, Rollback: label.WithData,
@@ -231,7 +231,7 @@ var serviceLabels = label.Table{
 		Protection: label.Unprotected, Rollback: label.Reverted,
 	},
 	{
-		Key: LabelMayFinish, On: label.Service, Needs: feature.OneShots, Syntax: label.Any,
+		Key: LabelMayFinish, On: label.Service, Needs: feature.Base, Syntax: label.Any,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Kept,
 		Protection: label.Unprotected, Rollback: label.Reverted,
 	},

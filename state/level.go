@@ -15,18 +15,18 @@ import (
 // nodes, that an older program would handle wrongly. The swarm has a level, too (View.Level): the leader raises it as
 // soon as every node runs a program that supports the next one, and older programs are refused from then on.
 //
-// Level 6 is released with 0.6, and what a released level means never changes. Whatever 0.6 does not store waits for
-// level 7: a field, a kind of object, an action of a batch. Managers of 0.6 would preserve a new field, but decide as
+// Level 7 is released with 0.7, and what a released level means never changes. Whatever 0.7 does not store waits for
+// level 8: a field, a kind of object, an action of a batch. Managers of 0.7 would preserve a new field, but decide as
 // if it were not there. All changes until the next release share that level. Each has a row in the table of
 // state/feature; TestReleasedFields fails for one that does not wait. A new field in a message, or a new meaning of
-// a stored value, waits, too, if 0.6 would do something wrong with it.
+// a stored value, waits, too, if 0.7 would do something wrong with it.
 const Level = 7
 
 // Oldest is the level of the last release, which OldestRelease names. Only programs from that release on work together
 // with this one. Data of all earlier levels still opens: the swarm then has this level at once.
 const (
-	Oldest        = 6
-	OldestRelease = "0.6"
+	Oldest        = 7
+	OldestRelease = "0.7"
 )
 
 // releaseOf matches a numbered version. Group 1 is its release: 0.6 for both 0.6.1 and 0.6.0-dev.
@@ -48,6 +48,9 @@ const firstPackedLevel = 6
 // firstGuardedLevel is the first level at which sites inherit guards.
 const firstGuardedLevel = 7
 
+// PredatesInheritedGuards reports whether the swarm was stored when sites had only their own guards.
+func (c *Cluster) PredatesInheritedGuards() bool { return c.Level < firstGuardedLevel }
+
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")
 
@@ -68,6 +71,13 @@ func (v View) Level() int {
 		return max(c.Level, Oldest)
 	}
 	return Oldest
+}
+
+// AwaitsMigration reports whether the stored swarm is still below Oldest. Its objects then mean what they meant at that
+// level, so no leader serves it before agent/migrate has raised the level.
+func (v View) AwaitsMigration() bool {
+	c := v.Cluster()
+	return c != nil && c.Level < Oldest
 }
 
 // Types of the entries in a node's list of plugins that contain the program it runs.

@@ -32,7 +32,7 @@ type NodeFindings struct {
 	// SHA-256, in hex, of the content or target that the volume's last seed had there, or "" if that had none.
 	ChangedFiles map[string]map[string]string `json:"ChangedFiles,omitempty"`
 	// Contents has, for each of those volumes that the node has, all that decides what a deploy does to its files. The
-	// format is that of projectfiles.Contents. Nodes before 0.6 send none.
+	// format is that of projectfiles.Contents.
 	Contents map[string][]byte `json:"Contents,omitempty"`
 	// Devices has, for each device of the check, why tasks cannot use it, or "" if they can.
 	Devices map[string]string `json:"Devices,omitempty"`

@@ -165,7 +165,7 @@ func TestPartsFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := b.Encode(int(entry[0])); err != nil || string(bytes.TrimSpace(again)) != entry {
+	if again, err := b.Encode(Oldest); err != nil || string(bytes.TrimSpace(again[1:])) != entry[1:] {
 		t.Errorf("the entry is now %q: %v", again, err)
 	}
 	if err := s.Apply(s.Index()+1, b); err != nil || s.View().Deploys("shop")[0].User != "ada" {

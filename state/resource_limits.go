@@ -21,7 +21,7 @@ const (
 )
 
 // pluginNoLimit is the type of entries in a node's list of plugins, one for each kind of limit that the node's engine
-// cannot enforce. A node without any can enforce all, or is too old to report it.
+// cannot enforce. A node without any can enforce all.
 const pluginNoLimit = "MeshswarmNoLimit"
 
 // NoLimit is an entry for a node's list of plugins: its engine cannot enforce this kind of limit.

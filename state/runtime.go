@@ -20,7 +20,7 @@ const (
 	pluginRuntime    = "MeshswarmRuntime"
 	pluginRuntimeWhy = "MeshswarmRuntimeWhy"
 	pluginCanRun     = "MeshswarmCanRun"
-	pluginLocks      = "MeshswarmLocks"
+	pluginLocks      = "MeshswarmLocks"    // only in stored nodes, and in those of 0.7
 	pluginOldLocks   = "MeshswarmOldLocks" // only in stored nodes
 	pluginMaxUlimit  = "MeshswarmMaxUlimit"
 )
@@ -52,13 +52,7 @@ func (r Runtime) Plugins() (out []swarm.PluginDescription) {
 	return out
 }
 
-// SharedLocks returns the entry for a node's list of plugins which says that file locks hold between its tasks in
-// gVisor. Only a leader of 0.6 reads it. Without it, that leader stops such tasks before their successors start.
-func SharedLocks() swarm.PluginDescription {
-	return swarm.PluginDescription{Type: pluginLocks, Name: GVisor}
-}
-
-// IsRuntimePlugin reports whether an entry is one of Runtime.Plugins, SharedLocks or MaxUlimits.
+// IsRuntimePlugin reports whether an entry is one of Runtime.Plugins or MaxUlimits, or was one in a stored node.
 func IsRuntimePlugin(p swarm.PluginDescription) bool {
 	return slices.Contains([]string{
 		pluginRuntime, pluginRuntimeWhy, pluginCanRun, pluginLocks, pluginOldLocks, pluginMaxUlimit,

@@ -26,10 +26,6 @@ func (s *Service) Sites() []sitespec.Site {
 	return SitesOf(s.Spec.Labels)
 }
 
-// InheritsGuards reports whether the swarm's level has the rules of sitespec.GuardsOf. Before that, all sites are
-// Legacy.
-func (v View) InheritsGuards() bool { return v.Level() >= firstGuardedLevel }
-
 // OpenRoutes returns Cluster.OpenRoutes.
 func (v View) OpenRoutes() []string {
 	if c := v.Cluster(); c != nil {

@@ -1,10 +1,6 @@
 package state
 
-import (
-	"time"
-
-	"github.com/meshswarm/meshswarm/state/feature"
-)
+import "time"
 
 // LabelStackState is on the services of a stopped stack in the API's answers, because Docker's types have no field for
 // Service.Stopped. It is never stored, and is ignored in a spec that a client sends.
@@ -40,15 +36,12 @@ func (s *Service) Stop(now time.Time) {
 	s.Stopped, s.Starting, s.Rebalance, s.Sleep = now, false, nil, Sleep{}
 }
 
-// Start starts a service that IsStopped. Its clients wait until it serves, if the swarm's level allows that. cause is
-// as in Sleep.Cause.
-func (s *Service) Start(level int, now time.Time, cause string) {
+// Start starts a service that IsStopped. Its clients wait until it serves. cause is as in Sleep.Cause.
+func (s *Service) Start(now time.Time, cause string) {
 	if s.StackState() == StackAsleep {
 		s.Sleep.Woken, s.Sleep.Cause = now, cause
 	}
-	if feature.Sleep.At(level) {
-		s.Sleep.Phase, s.Sleep.Since = SleepWaking, now
-	}
+	s.Sleep.Phase, s.Sleep.Since = SleepWaking, now
 	s.Starting = true
 }
 

@@ -42,8 +42,7 @@ type VolumeSet struct {
 	HolderName string `json:"HolderName,omitempty"`
 	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
 	Policy CopyPolicy `json:"Policy,omitzero"`
-	// PolicyLevel is Oldest in a set that has had a policy. Only 0.6 reads it, and gives a set with less than 5 the
-	// defaults of 0.4.
+	// PolicyLevel is only in stored sets, where it chose the defaults of their policies.
 	PolicyLevel int `json:"PolicyLevel,omitempty"`
 	// OffSiteSecret is the ID of the secret that Policy.OffSite names, Backups.StoreID, or "" if there is none.
 	OffSiteSecret string `json:"OutsideSecret,omitempty"`

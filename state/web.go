@@ -111,7 +111,8 @@ type AssignedWeb struct {
 	// Users has the result of sitespec.ParseUsers for each sitespec.Site.Auth. A site whose secret is missing admits
 	// nobody.
 	Users map[string]map[string]string `json:"Users,omitempty"`
-	// Inherits is View.InheritsGuards, and Open has the service's part of Cluster.OpenRoutes.
+	// Inherits is false only in the assignments that a node has stored before level 7: all sites are Legacy then. Open
+	// has the service's part of Cluster.OpenRoutes.
 	Inherits bool     `json:"Inherits,omitempty"`
 	Open     []string `json:"Open,omitempty"`
 	// Pools are the swarm's own addresses, if a site has the option allow and Service.AllowsByPool is set. The option
@@ -135,7 +136,7 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 	if len(sites) == 0 && !challenges {
 		return nil
 	}
-	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: v.InheritsGuards(), Challenges: challenges}
+	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: true, Challenges: challenges}
 	if s.AllowsByPool && slices.ContainsFunc(sites, func(site sitespec.Site) bool { return site.Allow != "" }) {
 		w.Pools = v.ownSubnets()
 	}

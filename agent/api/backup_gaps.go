@@ -76,9 +76,7 @@ func (g Gap) Why() string {
 	case state.GapDropped:
 		return "it ends with its task; a named volume there is kept"
 	}
-
-	// Besides GapOldNodes, these are the causes that only managers of the last release report.
-	return "nodes of the last release cannot back it up"
+	return "a newer manager reports the cause " + string(g.Cause)
 }
 
 func (g Gap) sizeText() string {
@@ -107,5 +105,5 @@ func (g Gap) Remedy() (advice, command string) {
 	case g.Cause == state.GapTooLarge:
 		return "decide with `x-backup: true` or `x-backup: false` on the mount, and deploy again", inspect
 	}
-	return "upgrade all nodes, or exempt it with `x-backup: false`", "meshswarm upgrade"
+	return "exempt it with `x-backup: false` on the mount", inspect
 }

@@ -18,8 +18,7 @@ type BackupSetting struct {
 	Volumes *bool `json:"Volumes,omitempty"`
 	// Images is the same for the images that no registry has. By default, a new setup has them if it has volumes.
 	Images *bool `json:"Images,omitempty"`
-	// CheckPassphrase asks only for BackupOutcome.Former if the request would replace a Key. A leader of 0.6 ignores
-	// it.
+	// CheckPassphrase asks only for BackupOutcome.Former if the request would replace a Key.
 	CheckPassphrase bool `json:"CheckPassphrase,omitempty"`
 }
 
@@ -33,9 +32,6 @@ type BackupOutcome struct {
 	ReadOnly bool `json:"ReadOnly,omitempty"`
 	// Unchanged is set if CheckPassphrase has held the request back.
 	Unchanged bool `json:"Unchanged,omitempty"`
-	// KeyChanged is set if a leader of 0.6 has replaced the store's file by one with another key. Later ones refuse
-	// that.
-	KeyChanged bool `json:"KeyChanged,omitempty"`
 	// Former is a backup.Sample of the Key that the request replaces.
 	Former []byte `json:"Former,omitempty"`
 }

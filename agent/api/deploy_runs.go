@@ -19,7 +19,7 @@ const (
 )
 
 // SeenHeader has the Digest of the progress that the caller of RouteDeployProgress knows. The leader then delays its
-// response for a moment, or until there is news. It is no parameter, because 0.6 refuses unknown ones from deployers.
+// response for a moment, or until there is news.
 const SeenHeader = "X-Meshswarm-Seen"
 
 // MaxDeployRequest limits a DeployRequest, in bytes of JSON. That is four times the text that Compose files may have.

@@ -12,7 +12,7 @@ type Machine struct {
 	DataDir string `json:"DataDir"`
 	// OpenFiles is how many files the process may have open.
 	OpenFiles uint64 `json:"OpenFiles"`
-	// Groups are the IDs of the process' groups. Nodes before 0.6 send none.
+	// Groups are the IDs of the process' groups.
 	Groups []int `json:"Groups,omitempty"`
 	// NoLeader is true if the node is in a swarm and has no session with a leader.
 	NoLeader bool `json:"NoLeader,omitempty"`

@@ -21,8 +21,8 @@ import (
 // maxKeyNotes limits the notes on the keys in one build's context.
 const maxKeyNotes = 10
 
-// proxyBuild passes a build to an engine, without the keys of swarms in its context. Docker's clients and older
-// commands send those like any other file. check, which may be nil, can refuse the Dockerfile.
+// proxyBuild passes a build to an engine, without the keys of swarms in its context. Docker's clients send those
+// like any other file. check, which may be nil, can refuse the Dockerfile.
 func (e *engine) proxyBuild(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string, check func([]byte) error,
 ) error {

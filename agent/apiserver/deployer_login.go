@@ -10,8 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 )
 
-// checkDeployersLogin has the engine try a login, which it does not store. Every failure has the status 400: with a
-// registry's 403, the command would assume a manager of 0.6, which checks no logins for deployers.
+// checkDeployersLogin has the engine try a login, which it does not store. Every failure has the status 400: a
+// registry's 403 would read as a refusal of the deployer, and 0.7's command would store the login unchecked.
 func (s *Server) checkDeployersLogin(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
 ) error {

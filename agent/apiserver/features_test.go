@@ -28,22 +28,19 @@ func TestClientsGetTheLeadersLevel(t *testing.T) {
 func TestRouteIsRefusedWithoutItsFeature(t *testing.T) {
 	fake := newFakeCluster(t)
 	s, _ := start(t, Config{Node: managerNode(fake)})
-	for _, level := range []int{state.Oldest, state.Level} {
-		cluster := fake.store.View().Cluster().Clone()
-		cluster.Level = level
-		fake.change(t, cluster)
+	level := fake.store.View().Level()
 
-		for _, needed := range feature.All() {
-			served := false
-			handler := func(context.Context, http.ResponseWriter, *http.Request, map[string]string) error {
-				served = true
-				return nil
-			}
-			rt := newRoute(api.Route{ServedBy: api.ByLeader, Needs: needed}, handler)
-			err := s.ifSupported(&rt)(t.Context(), nil, nil, nil)
-			if want := needed.At(level); served != want || (err == nil) != want {
-				t.Errorf("a route that needs %s at level %d: served %t, %v; want %t", needed, level, served, err, want)
-			}
+	for since, want := range map[int]bool{level: true, level + 1: false} {
+		served := false
+		handler := func(context.Context, http.ResponseWriter, *http.Request, map[string]string) error {
+			served = true
+			return nil
+		}
+
+		rt := newRoute(api.Route{ServedBy: api.ByLeader, Needs: &feature.Feature{Since: since}}, handler)
+		err := s.ifSupported(&rt)(t.Context(), nil, nil, nil)
+		if served != want || (err == nil) != want {
+			t.Errorf("a route of level %d at level %d: served %t, %v; want %t", since, level, served, err, want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	oldCommand    = "meshswarm/0.5.0 meshswarm-reasons"
+	oldCommand    = "meshswarm/0.6.0 meshswarm-reasons"
 	installAdvice = "install meshswarm " + state.OldestRelease + " or later"
 )
 
@@ -82,7 +82,7 @@ func TestOldCommandChangesNothing(t *testing.T) {
 	}
 }
 
-// A manager of the last release has no such check, but forwards the User-Agent.
+// A manager of the last release admits the release before it, but forwards the User-Agent.
 func TestLeaderRefusesForwardedOldCommand(t *testing.T) {
 	s, _ := start(t, Config{Node: managerNode(newFakeCluster(t))})
 	request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, ForwardPrefix+"/v1.51/services", nil)

@@ -10,18 +10,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/testing/releasedtest"
-	"github.com/meshswarm/meshswarm/internal/testing/updatetest"
 )
-
-// removedRoutes are the released routes that are gone on purpose. Only commands before 0.6 called them.
-var removedRoutes = map[string]struct{ replacement, auditAction string }{
-	"POST /meshswarm/stacks/{name}/deploy":  {"POST /meshswarm/stacks/{name}/submit", "stack deploy"},
-	"POST /meshswarm/stacks/{name}/outcome": {"GET /meshswarm/stacks/{name}/progress", ""},
-	"POST /meshswarm/services/{id}/restore": {"POST /meshswarm/stacks/{name}/submit", "service restore"},
-}
-
-// isRecording reports whether the tests write the lists of a new release, which must not have removedRoutes.
-func isRecording(t *testing.T) bool { return updatetest.Requested(t).Release != "" }
 
 // TestReleasedRoutes: the socket has all routes of a released version, and supports its versions of Docker's API.
 func TestReleasedRoutes(t *testing.T) {
@@ -35,17 +24,6 @@ func TestReleasedRoutes(t *testing.T) {
 	}
 	if s.fallback("GET", "/images/json").Path == "engine" {
 		routes["any other path"] = "the engine answers"
-	}
-	for removed, r := range removedRoutes {
-		if _, exists := routes[removed]; exists {
-			t.Errorf("%s is listed as removed, but exists", removed)
-		}
-		if _, exists := routes[r.replacement]; !exists {
-			t.Errorf("%s replaces %s, but does not exist", r.replacement, removed)
-		}
-		if !isRecording(t) {
-			routes[removed] = ""
-		}
 	}
 	releasedtest.Check(t, "routes", routes, nil)
 
@@ -78,17 +56,5 @@ func TestReleasedAuditActions(t *testing.T) {
 			today[r.Method+" "+r.Path] = action
 		}
 	}
-	for removed, r := range removedRoutes {
-		if !isRecording(t) {
-			today[removed] = r.auditAction
-		}
-	}
-	// These names were those of other actions. The upgrade guide lists them.
-	corrected := map[string][]string{
-		"volume snapshot":  {"volume snapshot read"},
-		"volume snapshots": {"volume snapshot"},
-		"volume remove":    {"volume snapshot remove", "volume move cancel"},
-	}
-	releasedtest.Check(t, "audit-actions", today,
-		func(was, now string) bool { return slices.Contains(corrected[was], now) })
+	releasedtest.Check(t, "audit-actions", today, nil)
 }

@@ -45,10 +45,6 @@ func (r *run) holdGuards(planned *state.Deploy) {
 
 	now := r.sw.sites()
 	change := GuardChange(planned)
-	if !now.Inherits && change != siteguard.Rollback {
-		return // a deploy removes guards without the option public
-	}
-
 	after, acted := r.sitesAfterActions(now)
 	switch {
 	case r.settlesSites:

@@ -18,7 +18,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/siteguard"
 )
 
 // raftNode is what a manager needs of raft.
@@ -93,8 +92,9 @@ func (c *Cluster) Verify(ctx context.Context) error { return c.raft.Verify(ctx) 
 // Leader implements control.Cluster.
 func (c *Cluster) Leader() (id, addr string) { return c.raft.Leader() }
 
-// IsLeader implements control.Cluster. A leader that has not caught up yet would answer with an old state of the swarm.
-func (c *Cluster) IsLeader() bool { return c.raft.Serves() }
+// IsLeader implements control.Cluster. A leader that has not caught up yet would answer with an old state of the swarm,
+// and one that has not migrated it yet would misread it.
+func (c *Cluster) IsLeader() bool { return c.raft.Serves() && !c.store.View().AwaitsMigration() }
 
 // Members implements control.Cluster.
 func (c *Cluster) Members() []state.Member { return c.raft.Members() }
@@ -213,9 +213,6 @@ func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 	}
 	next := old.Clone()
 	next.Level = known
-	if !view.InheritsGuards() { // in the same change as the level, so that no node ever closes one of these routes
-		next.OpenRoutes = siteguard.Of(view).OpenRoutes()
-	}
 
 	err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: old.Modified})
 	switch {

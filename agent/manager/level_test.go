@@ -2,14 +2,13 @@ package manager
 
 import (
 	"context"
+	"errors"
 	"log/slog"
-	"slices"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // The swarm's level rises when the last node runs a program that knows it, or is gone. Nodes that are down count.
@@ -42,40 +41,40 @@ func TestLevelRises(t *testing.T) {
 	}
 }
 
-// recordingRaft applies each batch to a store, and keeps the view after it.
-type recordingRaft struct {
-	raftNode
-	store *state.Store
-	views []state.View
-}
+// leadingRaft is the raft of a leader that has caught up.
+type leadingRaft struct{ raftNode }
 
-func (r *recordingRaft) Propose(_ context.Context, b state.Batch) (uint64, error) {
-	index := r.store.Index() + 1
-	err := r.store.Apply(index, b)
-	r.views = append(r.views, r.store.View())
-	return index, err
-}
+func (leadingRaft) Serves() bool { return true }
 
-// No node may learn of the level at which paths inherit guards without learning which routes stay open.
-func TestLevelRisesWithOpenRoutes(t *testing.T) {
-	s := &state.Service{ID: "web"}
-	s.Spec.Name = "web"
-	s.Spec.Labels = map[string]string{state.LabelWeb: "a.test:80,auth=users a.test/hook:80 b.internal:80"}
-
-	r := &recordingRaft{store: state.New()}
-	c := &Cluster{store: r.store, raft: r, log: slog.New(slog.DiscardHandler)}
-	swarm := &state.Cluster{ID: "swarm", Level: state.Oldest}
-	ops := []state.Op{{Action: state.Create, Object: swarm}, {Action: state.Create, Object: s}}
-	if err := c.commit(t.Context(), ops...); err != nil {
-		t.Fatal(err)
-	}
-	c.raiseLevel(t.Context())
-
-	for i, want := range [][]string{nil, {"a.test/hook", "b.internal"}} {
-		v := r.views[i]
-		web := v.AssignedWeb(s)
-		if !slices.Equal(web.Open, want) || web.Inherits != feature.InheritedGuards.At(v.Level()) {
-			t.Errorf("at level %d, the nodes get %+v, want the open routes %q", v.Level(), web, want)
+// A change of sites before the migration would count as one from before guards were inherited, and stay open.
+func TestLeaderServesOnlyMigratedSwarm(t *testing.T) {
+	for level, want := range map[int]bool{state.Oldest - 1: false, state.Oldest: true} {
+		c := &Cluster{store: storeAt(t, level), raft: leadingRaft{}}
+		if got := c.IsLeader(); got != want {
+			t.Errorf("with a swarm of level %d, IsLeader() = %t, want %t", level, got, want)
 		}
 	}
+}
+
+func TestFailedMigrationOfTheLevelEndsTheTerm(t *testing.T) {
+	errFull := errors.New("the disk is full")
+	for level, want := range map[int]error{state.Oldest - 1: errFull, state.Oldest: nil} {
+		m := &Manager{store: storeAt(t, level)}
+		m.Logger = slog.New(slog.DiscardHandler)
+		m.Migrate = func(context.Context, *state.Store, state.Propose) error { return errFull }
+
+		if err := m.migrate(t.Context()); !errors.Is(err, want) {
+			t.Errorf("with a swarm of level %d, a failed migration returns %v, want %v", level, err, want)
+		}
+	}
+}
+
+func storeAt(t *testing.T, level int) *state.Store {
+	t.Helper()
+	store := state.New()
+	create := state.Op{Action: state.Create, Object: &state.Cluster{ID: "swarm", Level: level}}
+	if err := store.Apply(1, state.Batch{Ops: []state.Op{create}}); err != nil {
+		t.Fatal(err)
+	}
+	return store
 }

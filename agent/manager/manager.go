@@ -335,7 +335,9 @@ func (m *Manager) leadTerm(ctx, jobsCtx context.Context, term uint64) error {
 			return err
 		}
 	}
-	m.migrate(ctx)
+	if err := m.migrate(ctx); err != nil {
+		return err
+	}
 
 	m.relay.SetLeading(true)
 	defer m.relay.SetLeading(false)
@@ -367,14 +369,22 @@ func (m *Manager) leadTerm(ctx, jobsCtx context.Context, term uint64) error {
 	return g.Wait()
 }
 
-// migrate converts old objects. One that cannot be written does not keep the swarm from having a leader.
-func (m *Manager) migrate(ctx context.Context) {
+// migrate converts old objects. One that cannot be written does not keep the swarm from having a leader, unless it is
+// the swarm's own.
+func (m *Manager) migrate(ctx context.Context) error {
 	if m.Migrate == nil {
-		return
+		return nil
 	}
-	if err := m.Migrate(ctx, m.store, m.raft.Propose); err != nil && ctx.Err() == nil {
+
+	err := m.Migrate(ctx, m.store, m.raft.Propose)
+	switch {
+	case err == nil:
+	case m.store.View().AwaitsMigration():
+		return fmt.Errorf("convert the swarm that an earlier release has stored: %w", err)
+	case ctx.Err() == nil:
 		m.Logger.Error("convert what an earlier release has stored; the next leader tries again", "err", err)
 	}
+	return nil
 }
 
 // createCluster writes the swarm's first log entry, and only then makes this node a member on disk: a start that ends

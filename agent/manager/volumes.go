@@ -21,7 +21,7 @@ type volumeNeeds struct {
 	Needs []state.VolumeNeed `json:"needs"`
 }
 
-// VolumeNeeds returns which of this node's volumes the swarm needs. It fails with a leader of 0.6.
+// VolumeNeeds returns which of this node's volumes the swarm needs.
 func (c Client) VolumeNeeds(ctx context.Context, names []string) (needs []state.VolumeNeed, _ error) {
 	for some := range slices.Chunk(names, state.MaxVolumes) {
 		var out volumeNeeds

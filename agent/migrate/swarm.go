@@ -11,10 +11,11 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/siteguard"
 )
 
 // swarmSteps return an update for each object that has an old form.
-var swarmSteps = []func(state.View) []state.Op{raiseLevel, finishDeploys, raisePolicyLevels, recordProjectBinds}
+var swarmSteps = []func(state.View) []state.Op{raiseLevel, finishDeploys, recordProjectBinds}
 
 // Swarm converts the objects in the leader's store. Each gets a batch of its own, so that one which cannot be written
 // does not hold back the others. The error names those objects, and the next call tries them again.
@@ -56,26 +57,16 @@ func update(o state.Object) state.Op {
 // raiseLevel stores the level that the swarm has with this program. Nodes that are down do not hold it back: they are
 // refused if they return with an old program.
 func raiseLevel(v state.View) []state.Op {
-	cluster := v.Cluster()
-	if cluster == nil || cluster.Level >= state.Oldest {
+	if !v.AwaitsMigration() {
 		return nil
 	}
 
-	cluster = cluster.Clone()
+	cluster := v.Cluster().Clone()
+	if cluster.PredatesInheritedGuards() { // in the same change as the level, so that no node ever closes one
+		cluster.OpenRoutes = siteguard.Of(v).RoutesToKeepOpen()
+	}
 	cluster.Level = state.Oldest
 	return []state.Op{update(cluster)}
-}
-
-// raisePolicyLevels gives replication from before 0.5 today's defaults, also while a manager of 0.6 leads.
-func raisePolicyLevels(v state.View) (ops []state.Op) {
-	for _, set := range v.VolumeSets() {
-		if set.Policy.Active() && set.PolicyLevel < state.Oldest {
-			set = set.Clone()
-			set.PolicyLevel = state.Oldest
-			ops = append(ops, update(set))
-		}
-	}
-	return ops
 }
 
 // finishDeploys stores the outcome of the deploys that a command has carried out itself, as those of 0.4 did. Their

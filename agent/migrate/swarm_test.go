@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,17 +57,34 @@ func TestLevelRisesWhileOldNodesAreDown(t *testing.T) {
 	}
 }
 
-func TestPolicyLevels(t *testing.T) {
-	replicated := state.CopyPolicy{Copies: 1, Every: time.Minute}
-	store, propose := oldStore(t,
-		&state.VolumeSet{ID: "replicated", Volumes: []string{"a"}, Policy: replicated},
-		&state.VolumeSet{ID: "moved", Volumes: []string{"b"}})
+// No node may learn of the level at which paths inherit guards without learning which routes stay open.
+func TestLevelRisesWithOpenRoutes(t *testing.T) {
+	for level := range state.Level + 1 {
+		cluster := &state.Cluster{ID: "swarm", Level: level}
+		web := &state.Service{ID: "web"}
+		web.Spec.Name = "web"
+		web.Spec.Labels = map[string]string{state.LabelWeb: "a.test:80,auth=users a.test/hook:80 b.internal:80"}
+		store, propose := oldStore(t, cluster, web)
 
-	mustMigrate(t, store, propose)
-	for id, want := range map[string]int{"replicated": state.Oldest, "moved": 0} {
-		if got := store.View().VolumeSet(id).PolicyLevel; got != want {
-			t.Errorf("the set %s has the level %d, want %d", id, got, want)
+		var want []string
+		if level < 7 {
+			want = []string{"a.test/hook", "b.internal"}
 		}
+		check := func() {
+			v := store.View()
+			if got := v.AssignedWeb(web).Open; !v.AwaitsMigration() && !slices.Equal(got, want) {
+				t.Errorf("from level %d, the nodes get the open routes %q, want %q", level, got, want)
+			}
+		}
+
+		mustMigrate(t, store, func(ctx context.Context, b state.Batch) (uint64, error) {
+			defer check()
+			return propose(ctx, b)
+		})
+		if store.View().AwaitsMigration() {
+			t.Errorf("the swarm of level %d still awaits its migration", level)
+		}
+		check()
 	}
 }
 

@@ -55,7 +55,7 @@ func TestLevel(t *testing.T) {
 	}
 }
 
-// Managers from before the last release have another protocol for raft, so they and newer ones never vote together.
+// Managers from before 0.6 have another protocol for raft, so they and newer ones never vote together.
 func TestOldManagerIsNamed(t *testing.T) {
 	const oldProtocol = "meshswarm-raft"
 	h := newHarness(t, Limits{}, nil)

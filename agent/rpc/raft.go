@@ -49,7 +49,7 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 	return &repeatConn{Conn: tc}, nil
 }
 
-// ErrOldManager: the other manager does not offer ProtoRaft. So old and new managers never form a majority together.
+// ErrOldManager: the other manager does not offer ProtoRaft, like those before 0.6, so the two never vote together.
 var ErrOldManager = errors.New("the versions differ: that manager runs a meshswarm from before " + state.OldestRelease)
 
 // IsOldManager reports whether the last raft stream to an address has failed with ErrOldManager.

@@ -163,11 +163,11 @@ func TestSpellingsOfInheritedGuards(t *testing.T) {
 	}
 }
 
-// TestSitesFromBeforeUpgrade: neither the assignments of an older leader nor the marked routes lose a client.
+// TestSitesFromBeforeUpgrade: neither the assignments that a node has stored nor the marked routes lose a client.
 func TestSitesFromBeforeUpgrade(t *testing.T) {
 	for name, change := range map[string]func(*state.AssignedWeb){
-		"an older leader": func(w *state.AssignedWeb) { w.Inherits = false },
-		"marked routes":   func(w *state.AssignedWeb) { w.Open = []string{"a.internal", "a.localhost", "a.test/api"} },
+		"stored before": func(w *state.AssignedWeb) { w.Inherits = false },
+		"marked routes": func(w *state.AssignedWeb) { w.Open = []string{"a.internal", "a.localhost", "a.test/api"} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)

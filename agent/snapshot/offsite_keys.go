@@ -86,7 +86,7 @@ type grant struct {
 	Settings map[string]string `json:"Settings"`
 	Dir      string            `json:"Dir"`
 	Key      []byte            `json:"Key"`
-	// Owner is the holder's swarm. A leader of 0.6 does not send it.
+	// Owner is the holder's swarm. It is absent in a grant that a node of 0.6 has stored.
 	Owner owner `json:"Owner,omitzero"`
 }
 

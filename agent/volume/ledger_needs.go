@@ -200,7 +200,7 @@ func (l *Ledger) whyVanished(a state.Assignments, name string) reason.Message {
 	}
 
 	// A task creates the volume for its stack, unlike `volume create`. But that command keeps the snapshots, and it
-	// also works with a leader of 0.6, which names no service that awaits the volume.
+	// also works while no service is known to await the volume.
 	empty := "meshswarm volume create --node " + node + " " + name
 	if state.IsKept(name) {
 		empty = "meshswarm volume rm --force " + name

@@ -32,7 +32,7 @@ func TestRealServers(t *testing.T) {
 	s.awaitNoProblem(ownMachine, "crm.test", "prometheus.internal")
 }
 
-// wantClosedToVisitors checks what 0.6 has left open to clients with public addresses.
+// wantClosedToVisitors checks what clients with public addresses must not reach.
 func (s *shop) wantClosedToVisitors() {
 	s.T.Helper()
 	for _, c := range s.visitors {

@@ -3,7 +3,6 @@ package guards
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,62 +14,30 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
-// openRoutes are those of the shop that 0.6 serves to everybody, although their place or name suggests otherwise.
-var openRoutes = []string{"crm.test/api", "crm.test/hooks", "prometheus.internal"}
-
-// TestUpgradeKeepsTraffic upgrades the shop from 0.6 while it has traffic of each kind, none of which fails. `status`
-// then names what is still open, the unchanged project is refused, and the corrected one settles everything.
+// TestUpgradeKeepsTraffic upgrades the shop from the last release while it has traffic of each kind, none of which
+// fails. What was closed stays closed.
 func TestUpgradeKeepsTraffic(t *testing.T) {
 	skiptest.NotInCI(t)
 	s := newShop(t, lab.InstallCopy(t, releases.Last(t)))
+	s.appendAfter("crm.test/hooks:8080", ",public")
 	s.open()
+	s.followAdvice("reports", "5432")
+	s.followAdvice("prometheus", "9100")
+	s.deploy()
+
 	tasks := s.tasks()
 	stop := s.startTraffic()
-
 	t.Log(s.On(1, "upgrade", "--timeout", "3m", "--to", lab.Binary(t)))
-	s.wantNoVisitorAsNeighbor()
-
-	for _, route := range openRoutes {
-		s.awaitProblem(route, "public")
-	}
-	s.awaitProblem("shop_reports", "port 5432/tcp", "next deploy closes")
-	s.awaitProblem("shop_prometheus", "port 9100/tcp", "next deploy closes")
-
-	out, err := s.tryDeploy()
-	t.Log(out)
-	want := append([]string{"shop_reports uses port 5432/tcp", "shop_prometheus uses port 9100/tcp"}, openRoutes...)
-	if err == nil || !containsAll(out, want) {
-		t.Errorf("deploy of the unchanged project: %v, want a refusal that names %q", err, want)
-	}
-
+	s.deploy()
 	stop()
+
 	if now := s.tasks(); now != tasks {
 		t.Errorf("the tasks before the upgrade:\n%s\nafter it:\n%s", tasks, now)
 	}
-
-	s.correct()
-}
-
-// correct edits the project as `status` advises, and deploys it under the visitors' honest requests.
-func (s *shop) correct() {
-	s.T.Helper()
-	s.appendAfter("crm.test/api:8080", ",auth-url=http://login:4180/,auth-header=X-Auth-Request-User")
-	s.appendAfter("crm.test/hooks:8080", ",public")
-	s.appendAfter("prometheus.internal:9090", ",allow="+office)
-	s.followAdvice("reports", "5432")
-	s.followAdvice("prometheus", "9100")
-
-	stop := repeat(s.T, s.honestRequests())
-	s.deploy()
-	s.awaitSuccess("shop_reports")
-	s.awaitSuccess("shop_newsletter")
-	s.awaitScrapes(up)
-	stop()
-
 	s.wantClosedToVisitors()
-	s.awaitNoProblem(append([]string{ownMachine}, openRoutes...)...)
+	s.awaitNoProblem(ownMachine, "crm.test", "prometheus.internal")
 
-	// This service has not changed, and does not name the machine.
+	// This service does not name the machine.
 	s.await("the machine's refusal of shop_db", func() error {
 		out, err := s.try("exec", "shop_db", "psql", "--host", lab.MachineAddr(2), "--command", "select 1")
 		if !strings.Contains(out, "Connection refused") {
@@ -90,14 +57,6 @@ func (s *shop) tasks() string {
 func (s *shop) startTraffic() (stop func()) {
 	s.T.Helper()
 	all := s.honestRequests()
-	for _, c := range s.visitors {
-		all[fmt.Sprint("the API without a login from ", c)] = func() error {
-			return c.expect("https://crm.test/api/orders", http.StatusOK, "/api/orders for nobody")
-		}
-		all[fmt.Sprint("Prometheus from ", c)] = func() error {
-			return c.expect(prometheusPage, http.StatusOK, "Ready")
-		}
-	}
 	s.awaitAll(all)
 
 	s.awaitScrapes(up)

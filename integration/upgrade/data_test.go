@@ -25,11 +25,11 @@ const projectOnNode = `services:
     deploy: {update_config: {monitor: 1ms}}
 `
 
-// TestBackupsGrowWithTheUpgrade sets up backups with the last release. After the upgrade, they also have what that
-// release has left out, without a command and without a new task.
+// TestBackupsOutlastTheUpgrade sets up backups with the last release. After the upgrade, they have each kind of data
+// and pass a rehearsal, without a command and without a new task.
 //
 //test:tags own-engine
-func TestBackupsGrowWithTheUpgrade(t *testing.T) {
+func TestBackupsOutlastTheUpgrade(t *testing.T) {
 	skiptest.NotInCI(t)
 
 	u := &upgrade{released: releases.Last(t)}

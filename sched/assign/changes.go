@@ -70,7 +70,7 @@ func (d *dirty) note(v state.View, c state.Change) {
 
 // sameClusterForSites reports whether the rows of services with sites are the same with both versions of the swarm.
 func sameClusterForSites(a, b *state.Cluster) bool {
-	sameGuards := a.Level == b.Level && slices.Equal(a.OpenRoutes, b.OpenRoutes)
+	sameGuards := slices.Equal(a.OpenRoutes, b.OpenRoutes)
 	return sameGuards && maps.Equal(a.Spec.Labels, b.Spec.Labels) && slices.Equal(a.DefaultAddrPool, b.DefaultAddrPool)
 }
 

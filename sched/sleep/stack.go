@@ -145,7 +145,7 @@ func (st *stack) whileAsleep() {
 
 	for _, s := range st.services {
 		if s.Sleep.Phase == state.SleepAsleep {
-			st.change(s, func(s *state.Service) { s.Start(st.view.Level(), st.now, cause) })
+			st.change(s, func(s *state.Service) { s.Start(st.now, cause) })
 		}
 	}
 }

@@ -233,7 +233,7 @@ func TestWhatWakesAStack(t *testing.T) {
 		"a copy of files":   {reasons["a copy of files"], ""},
 		"a new service":     {func(w *world) { w.addService("worker") }, "a change of service worker"},
 		"another service's start": {func(w *world) {
-			w.service("db", func(s *state.Service) { s.Start(state.Level, w.now, "an update") })
+			w.service("db", func(s *state.Service) { s.Start(w.now, "an update") })
 		}, "an update"},
 		"a client after stack stop": {func(w *world) {
 			w.service("db", func(s *state.Service) { s.Stop(w.now) })

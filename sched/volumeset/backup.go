@@ -40,22 +40,17 @@ func (p *Planner) owners(volume string) []*place {
 	return writers
 }
 
-// wants reports whether a volume of a service belongs in the swarm's backup. A leader of 0.6 would drop the sets of
-// services that are in no stack, unless they have asked.
-func (p *Planner) wants(s *state.Service, d state.Data) bool {
-	labels := s.Spec.Labels
-	isKnownTo06 := labels[state.LabelStack] != "" || labels[state.LabelVolumeBackup] == "true"
-	return d.Backup(labels) == state.BackupAlways && (isKnownTo06 || p.hasInPlace())
-}
+// wants reports whether a volume of a service belongs in the swarm's backup.
+func wants(s *state.Service, d state.Data) bool { return d.Backup(s.Spec.Labels) == state.BackupAlways }
 
 // wantedAt reports whether a place wants one of its volumes in the swarm's backup.
 func (p *Planner) wantedAt(at *place, volume string) bool {
 	if state.IsKeptBy(volume, at.service.Spec.Name, at.slot) {
-		return p.wants(at.service, state.Data{Kind: state.DataUnnamed})
+		return wants(at.service, state.Data{Kind: state.DataUnnamed})
 	}
 
 	mounted := seat{service: at.service, slot: at.slot, node: &state.Node{}}.uses()
-	return slices.ContainsFunc(mounted, func(u use) bool { return u.Volume == volume && p.wants(u.service, u.Data) })
+	return slices.ContainsFunc(mounted, func(u use) bool { return u.Volume == volume && wants(u.service, u.Data) })
 }
 
 // wanted reports whether one of a volume's owners wants it in the swarm's backup.
@@ -188,7 +183,6 @@ func (p *Planner) addBackup(s *state.VolumeSet) {
 			s.Policy = merge(s.Policy, state.BackupPolicy(at.service.Spec.Labels))
 		}
 	}
-	s.PolicyLevel = state.Oldest
 	s.BackupOnly = true
 }
 

@@ -105,8 +105,6 @@ func (p *Planner) pathGap(n *state.Node, it *item, tooLarge []string) (g state.B
 		g.Cause = state.GapMachine
 	case p.storeID() == "":
 		g.Cause = state.GapStateOnly
-	case !p.hasInPlace():
-		g.Cause = state.GapOldNodes
 	case slices.Contains(tooLarge, it.path):
 		g.Cause = state.GapTooLarge
 	default:
@@ -131,7 +129,7 @@ func (p *Planner) volumeGap(n *state.Node, it *item) state.GapCause {
 
 	running := slices.IndexFunc(it.uses,
 		func(u use) bool { return u.task != nil && u.task.Status.State == swarm.TaskStateRunning })
-	choice, u := it.choice()
+	choice, _ := it.choice()
 
 	switch {
 	case v == nil && running < 0:
@@ -142,8 +140,6 @@ func (p *Planner) volumeGap(n *state.Node, it *item) state.GapCause {
 		return state.GapShared // nodes report only the volumes on their own disks
 	case p.storeID() == "":
 		return state.GapStateOnly
-	case !p.wants(u.service, u.Data), !p.hasInPlace() && (isOtherVolume || p.isPerNode(n, it)):
-		return state.GapOldNodes
 	}
 	return state.GapNotYet
 }

@@ -11,7 +11,7 @@ import (
 
 // backsUpKept reports whether the swarm's backup is meant for the kept volumes of a service.
 func (p *Planner) backsUpKept(s *state.Service) bool {
-	return p.wants(s, state.Data{Kind: state.DataUnnamed}) && !state.Spreads(s, "")
+	return wants(s, state.Data{Kind: state.DataUnnamed}) && !state.Spreads(s, "")
 }
 
 // backUpKept gives an unnamed set the policy of the swarm's backup, or none if that is not meant for it.
@@ -20,7 +20,6 @@ func (p *Planner) backUpKept(s *state.VolumeSet) {
 	for _, service := range p.services(s) {
 		if p.storeID() != "" && p.backsUpKept(service) {
 			s.Policy = state.BackupPolicy(service.Spec.Labels)
-			s.PolicyLevel = state.Oldest
 			s.OffSiteSecret = p.storeID()
 			s.BackupOnly = true
 			s.OwnKey = true

@@ -7,7 +7,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -19,9 +18,9 @@ import (
 const askAgainTime = time.Minute
 
 // failedRequest returns the index of a service's last request if that has failed and the service insists on it, or -1.
-func failedRequest(v state.View, s *state.VolumeSet, service *state.Service) int {
+func failedRequest(s *state.VolumeSet, service *state.Service) int {
 	isOptional := service.Spec.Labels[state.LabelUpdateSnapshot] == state.SnapshotOptional
-	if isOptional || !feature.UpdateSnapshots.At(v.Level()) || !s.Policy.Active() || goesBack(service) {
+	if isOptional || !s.Policy.Active() || goesBack(service) {
 		return -1
 	}
 
@@ -70,7 +69,7 @@ func WhyNoSnapshot(v state.View, s *state.VolumeSet, t *state.Task, mounts bool)
 		return reason.Message{}
 	}
 
-	i := failedRequest(v, s, service)
+	i := failedRequest(s, service)
 	if i < 0 {
 		return reason.Message{}
 	}
@@ -88,7 +87,7 @@ func WhyNoSnapshot(v state.View, s *state.VolumeSet, t *state.Task, mounts bool)
 
 // askAgain repeats the failed request that a change of a service waits for, when that is due.
 func (p *Planner) askAgain(s *state.VolumeSet, service *state.Service, mounts bool) {
-	i := failedRequest(p.View, s, service)
+	i := failedRequest(s, service)
 	if i < 0 || cannotSnapshot(p.View, s) != "" {
 		return
 	}

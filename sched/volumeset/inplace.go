@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // A set in place (state.VolumeSet.InPlace) backs up what an ordinary set cannot have: a volume whose name other nodes
@@ -18,11 +17,9 @@ import (
 // deployed again meanwhile continues its snapshots, and a machine that is replaced gets its data back.
 const keepUnused = 7 * 24 * time.Hour
 
-func (p *Planner) hasInPlace() bool { return feature.InPlaceBackups.At(p.View.Level()) }
-
 // planInPlace plans all sets in place. It comes last in a plan, because the ordinary sets have the first choice.
 func (p *Planner) planInPlace(sets []*state.VolumeSet) {
-	if len(sets) == 0 && (p.storeID() == "" || !p.hasInPlace()) {
+	if len(sets) == 0 && p.storeID() == "" {
 		return
 	}
 
@@ -168,7 +165,7 @@ func (p *Planner) adjustInPlacePolicy(s *state.VolumeSet) {
 		return
 	}
 
-	s.Policy, s.PolicyLevel = state.CopyPolicy{}, state.Oldest
+	s.Policy = state.CopyPolicy{}
 	for _, service := range services {
 		s.Policy = merge(s.Policy, state.BackupPolicy(service.Spec.Labels))
 	}

@@ -24,7 +24,7 @@ func (p *Planner) splitInPlace(sets []*state.VolumeSet) (ordinary, inPlace []*st
 // becomesInPlace reports whether an ordinary set would give up all its volumes, because other nodes may use their
 // names.
 func (p *Planner) becomesInPlace(s *state.VolumeSet) bool {
-	if !p.hasInPlace() || s.Unnamed || len(s.Volumes) == 0 || !p.onlyForBackup(s) {
+	if s.Unnamed || len(s.Volumes) == 0 || !p.onlyForBackup(s) {
 		return false
 	}
 

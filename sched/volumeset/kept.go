@@ -6,15 +6,12 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 // A kept volume that its slot never starts without (state.NeededUnnamed) counts like a named one. It joins the set of
 // the service's other volumes, so that all are copied at one instant, and fail over together. If the service asks for
 // copies and has no other volume, it begins such a set. unnamed.go has the sets of all other kept volumes.
-
-func (p *Planner) joinsKept() bool { return feature.UnnamedCopies.At(p.View.Level()) }
 
 // keptInSets returns the kept volumes of a task's slot that count like named ones, apart from those that it names.
 func keptInSets(sets []*state.VolumeSet, t *state.Task, named []string) (kept []string) {
@@ -76,10 +73,6 @@ func (p *Planner) canJoin(volume string, n *state.Node, taken map[string]bool) b
 
 // joinKept adds the kept volumes of a set's users, if they are accepted.
 func (p *Planner) joinKept(s *state.VolumeSet, taken map[string]bool, accept func(*state.Service, state.Data) bool) {
-	if !p.joinsKept() {
-		return
-	}
-
 	holder := p.View.Node(s.Holder)
 	for _, service := range p.services(s) {
 		for _, d := range p.missingKept(s, service) {
@@ -131,10 +124,6 @@ func (p *Planner) namedSetOn(n *state.Node, service *state.Service, slot int) *s
 
 // planKept creates the sets of services that ask for copies, and have their data only in kept volumes.
 func (p *Planner) planKept(taken map[string]bool) {
-	if !p.joinsKept() {
-		return
-	}
-
 	for _, service := range slices.DeleteFunc(p.View.Services(), func(s *state.Service) bool { return !asks(s) }) {
 		for _, n := range p.View.Nodes() {
 			for _, d := range state.NeededUnnamed(&service.Spec, n) {
@@ -159,7 +148,7 @@ func (p *Planner) hasSet(service *state.Service, slot int) bool {
 func (p *Planner) willJoin(volume string, n *state.Node, service *state.Service) bool {
 	needed := state.NeededUnnamed(&service.Spec, n)
 	i := slices.IndexFunc(needed, func(d state.Data) bool { return d.Volume == volume })
-	if i < 0 || !p.joinsKept() {
+	if i < 0 {
 		return false
 	}
 
@@ -171,7 +160,7 @@ func (p *Planner) willJoin(volume string, n *state.Node, service *state.Service)
 // whether it has changed the set. Until then, a set that backs them up stays, because it has their snapshots.
 func (p *Planner) handKeptOver(s *state.VolumeSet) bool {
 	holder, services := p.View.Node(s.Holder), p.services(s)
-	if !p.joinsKept() || len(services) == 0 {
+	if len(services) == 0 {
 		return false
 	}
 
@@ -233,9 +222,6 @@ func (p *Planner) lackedBy(s *state.VolumeSet, service *state.Service, holder *s
 		switch {
 		case !state.IsKept(d.Volume):
 			return reason.Sprintf("also has files in %s, which are copied once its task has been restarted", d.Target)
-		case !p.joinsKept():
-			return reason.Sprintf("also has files in %s, which are copied once all nodes run %s", d.Target,
-				feature.UnnamedCopies.Release())
 		case !holder.Answers():
 			return reason.Sprintf("also has files in %s, which are in no copy yet", d.Target)
 		}

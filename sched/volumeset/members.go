@@ -260,7 +260,6 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 				"services asks for others: give them the same labels", name)
 		}
 		s.Policy = merge(s.Policy, own)
-		s.PolicyLevel = state.Oldest
 		for _, volume := range at.volumes {
 			if other := p.View.VolumeSetOf(volume); other != nil && other.ID != s.ID {
 				p.problem(s, "is neither copied at one instant nor moved with volume %s, which service %s also "+

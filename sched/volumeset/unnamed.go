@@ -86,7 +86,7 @@ func (p *Planner) stepUnnamed(s *state.VolumeSet) (others []state.Op) {
 	if s.BackupOnly {
 		p.adjustKept(s)
 	}
-	s.Caches = p.joinsKept() && len(s.Volumes) > 0 && s.HasOnlyCaches(p.View.Node(s.Holder))
+	s.Caches = len(s.Volumes) > 0 && s.HasOnlyCaches(p.View.Node(s.Holder))
 
 	switch holder := p.View.Node(s.Holder); {
 	case len(s.Volumes) == 0:

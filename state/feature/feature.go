@@ -19,7 +19,8 @@ import (
 
 // Feature is something that the last release would ignore, or handle wrongly.
 type Feature struct {
-	level int
+	// Since is the first level with the feature.
+	Since int
 	// name is the subject of the refusal's sentence, in the singular. instead is what the user can do without
 	// upgrading, if anything.
 	name, instead string
@@ -33,12 +34,9 @@ type Feature struct {
 func (f *Feature) String() string { return f.name }
 
 // At reports whether a swarm or a program with this level supports the feature.
-func (f *Feature) At(level int) bool { return level >= f.level }
+func (f *Feature) At(level int) bool { return level >= f.Since }
 
-// Level returns the first level with the feature.
-func (f *Feature) Level() int { return f.level }
-
-// Release names the first release with the feature, such as "meshswarm 0.7".
+// Release names the first release with the feature, such as "meshswarm 0.8".
 func (f *Feature) Release() string { return "meshswarm " + nextRelease }
 
 // Check returns the feature's refusal if a swarm with this level lacks it.
@@ -70,9 +68,6 @@ func (r *refusal) Error() string {
 }
 
 func (r *refusal) Unwrap() error { return cmp.Or[error](r.feature.class, errdefs.ErrInvalidArgument) }
-
-// All returns the rows of the table.
-func All() []*Feature { return slices.Clone(table) }
 
 // OfSiteOption returns the feature that has added an option to sites, or Base.
 func OfSiteOption(name string) *Feature {

@@ -7,7 +7,7 @@ import (
 )
 
 var shields = &Feature{
-	level: 7, name: "a shield", instead: "use a fence", class: errdefs.ErrNotImplemented,
+	Since: 7, name: "a shield", instead: "use a fence", class: errdefs.ErrNotImplemented,
 	SiteOptions: []string{"shield"},
 }
 

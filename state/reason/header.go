@@ -1,18 +1,12 @@
 package reason
 
-import (
-	"cmp"
-	"net/http"
-)
+import "net/http"
 
 // Header has the Table for the error in an HTTP response, whose body has only the text.
 const Header = "X-Meshswarm-Reasons"
 
-// noEntries stands for an empty table in a Header. Without a Header, 0.6 would judge the error by its words.
-const noEntries = "-"
-
 // SetHeader describes the error of a response. With no message, it says that the error is another program's.
-func SetHeader(h http.Header, m Message) { h.Set(Header, cmp.Or(string(TableOf(m)), noEntries)) }
+func SetHeader(h http.Header, m Message) { h.Set(Header, string(TableOf(m))) }
 
 // FromHeader returns the message for the text of a response's error. Without an entry, it is another program's.
 func FromHeader(h http.Header, text string) Message {

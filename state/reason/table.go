@@ -14,7 +14,7 @@ import (
 //	5d1f0c2a9be47730,code=task-failed,id=k3x9,cause=41,marks=62o
 //
 // marks has the lengths of the text's parts, each with its Mark. MarkForeign is written as MarkUnknown, and the key
-// foreign says which of the two is meant. Stored tables have that form, and 0.6 reads no other.
+// foreign says which of the two is meant. Stored tables have that form.
 //
 // A digest would let a viewer confirm a guess of a private text, so viewers receive a different table, made from the
 // texts that they see.

@@ -43,7 +43,7 @@ func TestMarks(t *testing.T) {
 	}
 }
 
-// TestWrittenMarks: 0.6 can read the marks of a foreign part, and those of very many parts.
+// TestWrittenMarks: the marks of a foreign part, and those of very many parts, keep their stored form.
 func TestWrittenMarks(t *testing.T) {
 	if got, want := TableOf(Sprintf("a: %v", io.EOF)), Table(digest("a: EOF")+",marks=3o3u,foreign=1"); got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -12,7 +12,7 @@ import (
 // A new or changed site gets the guards that it will inherit from its own stack as options of its own. In a Step, an
 // open path that will inherit nothing gets the option public instead of a guard that it would have only in passing.
 func Anticipate(before, after, target Swarm, change Change, stack string) Swarm {
-	if !target.Inherits || !target.HasGuards() {
+	if !target.HasGuards() {
 		return after
 	}
 

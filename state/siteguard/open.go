@@ -1,6 +1,7 @@
 package siteguard
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -8,9 +9,10 @@ import (
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
-// OpenRoutes returns the routes that admit more clients than they would by today's rules, sorted. They become
-// state.Cluster.OpenRoutes when a swarm gets those rules.
-func (sw Swarm) OpenRoutes() (routes []string) {
+// RoutesToKeepOpen returns the routes that would lose clients to inherited guards and private domains, sorted. They
+// become state.Cluster.OpenRoutes in a swarm that was stored before those rules.
+func (sw Swarm) RoutesToKeepOpen() (routes []string) {
+	sw.Open = slices.Sorted(maps.Keys(sw.Routes()))
 	for _, o := range sw.OpenSites() {
 		routes = append(routes, o.Route())
 	}
@@ -24,9 +26,9 @@ type OpenSite struct {
 	Why reason.Message
 }
 
-// OpenSites returns the sites of OpenRoutes.
+// OpenSites returns the sites in Swarm.Open that admit more clients than a new one would, sorted by route.
 func (sw Swarm) OpenSites() (open []OpenSite) {
-	if sw.Inherits && len(sw.Open) == 0 {
+	if len(sw.Open) == 0 {
 		return nil
 	}
 
@@ -43,7 +45,7 @@ func (sw Swarm) OpenSites() (open []OpenSite) {
 
 // closed returns the swarm with today's rules for all routes.
 func (sw Swarm) closed() Swarm {
-	sw.Inherits, sw.Open = true, nil
+	sw.Open = nil
 	return sw
 }
 

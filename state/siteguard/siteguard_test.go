@@ -13,7 +13,7 @@ import (
 // name begins with another.
 func parse(t *testing.T, text string) Swarm {
 	t.Helper()
-	sw := Swarm{Services: map[string]Service{}, Inherits: true}
+	sw := Swarm{Services: map[string]Service{}}
 	for line := range strings.SplitSeq(text, "; ") {
 		name, label, _ := strings.Cut(line, ": ")
 		sites, err := sitespec.ParseSites(label)
@@ -168,13 +168,12 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-func TestOpenRoutes(t *testing.T) {
+func TestRoutesToKeepOpen(t *testing.T) {
 	old := parse(t, "web: a.test:80,auth=u a.test/own:80,auth=v a.test/ip:80,allow=::1 a.test/no,status=404 b.test:80 "+
 		"b.test/x:80; api: a.test/api:80 a.internal:80 b.internal:80,auth=u *.localhost:80 a.home.arpa,redirect=a.test")
-	old.Inherits = false
 
 	want := []string{"*.localhost", "a.home.arpa", "a.internal", "a.test/api", "a.test/ip"}
-	if got := old.OpenRoutes(); !slices.Equal(got, want) {
+	if got := old.RoutesToKeepOpen(); !slices.Equal(got, want) {
 		t.Errorf("the open routes are %q, want %q", got, want)
 	}
 }

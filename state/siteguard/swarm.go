@@ -16,9 +16,8 @@ import (
 type Swarm struct {
 	// Services are those with sites, by name.
 	Services map[string]Service
-	// Inherits is state.View.InheritsGuards, and Open is state.Cluster.OpenRoutes.
-	Inherits bool
-	Open     []string
+	// Open is state.Cluster.OpenRoutes.
+	Open []string
 	// Pools have the addresses of the tasks. Only refusals use them.
 	Pools []netip.Prefix
 }
@@ -31,7 +30,7 @@ type Service struct {
 
 // Of returns the sites in a view.
 func Of(v state.View) Swarm {
-	sw := Swarm{Services: map[string]Service{}, Inherits: v.InheritsGuards(), Open: v.OpenRoutes()}
+	sw := Swarm{Services: map[string]Service{}, Open: v.OpenRoutes()}
 	if c := v.Cluster(); c != nil {
 		sw.Pools = append(slices.Clone(c.DefaultAddrPool), c.UniqueLocal())
 	}
@@ -114,9 +113,7 @@ func (sw Swarm) Routes() map[string]*Route {
 		service := sw.Services[name]
 		for i, site := range service.Sites {
 			_, isOpen := slices.BinarySearch(sw.Open, site.Route())
-			s := sitespec.ServiceSite{
-				Service: name, Site: &service.Sites[i], Stack: service.Stack, Legacy: isOpen || !sw.Inherits,
-			}
+			s := sitespec.ServiceSite{Service: name, Site: &service.Sites[i], Stack: service.Stack, Legacy: isOpen}
 
 			at, isTaken := index[site.Route()]
 			switch {

@@ -21,7 +21,7 @@ type ServiceSite struct {
 	// Stack is the service's stack, or "". Only GuardsOf needs it, and Legacy.
 	Stack string
 	// Legacy is set if the site admits whom it did before guards were inherited: it has only its own guards, and its
-	// domain is not private. That is so in a swarm below that level, and for Cluster.OpenRoutes.
+	// domain is not private. That is so for Cluster.OpenRoutes.
 	Legacy bool
 }
 

@@ -36,22 +36,12 @@ func TestLevelsAreInTheTable(t *testing.T) {
 	}
 }
 
-// TestOnlyTheLastReleaseIsServed: this program works with the last release and no earlier one, so the table of features
-// has rows only for the unreleased level.
+// TestOnlyTheLastReleaseIsServed: this program works with the last release and no earlier one.
 func TestOnlyTheLastReleaseIsServed(t *testing.T) {
 	last := releasedtest.Last()
 	if state.Oldest != last.Level || !strings.HasPrefix(last.Version, state.OldestRelease+".") {
 		t.Errorf("state.Oldest is level %d of %s, and the last release is %s with level %d", state.Oldest,
 			state.OldestRelease, last.Version, last.Level)
-	}
-
-	for _, f := range feature.All() {
-		if f.Level() <= state.Oldest {
-			t.Errorf("%s is released: delete its row, and the branches that ask for it", f)
-		}
-		if f.Level() > state.Level {
-			t.Errorf("no swarm would ever support %s: raise state.Level to %d", f, f.Level())
-		}
 	}
 
 	version, err := os.ReadFile(filepath.Join(root, "cmd", "meshswarm", "VERSION"))

@@ -11,15 +11,14 @@ import (
 
 func TestGapProblems(t *testing.T) {
 	for cause, want := range map[state.GapCause]string{
-		state.GapTooLarge: "warning meshswarm service inspect --pretty app",
-		state.GapOldNodes: "warning meshswarm upgrade",
-		"per-node":        "warning meshswarm upgrade", // from a manager of the last release
-		state.GapImage:    "warning meshswarm backup --images",
-		state.GapNotYet:   "info meshswarm status",
-		state.GapOptedOut: "",
-		state.GapMachine:  "",
-		state.GapShared:   "",
-		state.GapDropped:  "",
+		state.GapTooLarge:    "warning meshswarm service inspect --pretty app",
+		"of a newer manager": "warning meshswarm service inspect --pretty app",
+		state.GapImage:       "warning meshswarm backup --images",
+		state.GapNotYet:      "info meshswarm status",
+		state.GapOptedOut:    "",
+		state.GapMachine:     "",
+		state.GapShared:      "",
+		state.GapDropped:     "",
 	} {
 		stats := api.Stats{
 			Backups: &state.BackupStatus{}, BackupGaps: []state.BackupGap{{Cause: cause, Name: "x", Service: "app"}},

@@ -27,7 +27,6 @@ func TestGaps(t *testing.T) {
 		state.GapImage:     "`meshswarm backup --images`",
 		state.GapFiles:     "`meshswarm backup --images`",
 		state.GapTooLarge:  "`x-backup: true` or `x-backup: false`",
-		state.GapOldNodes:  "upgrade all nodes",
 		state.GapNotYet:    "wait until it has arrived",
 		state.GapOptedOut:  "",
 		state.GapMachine:   "",

@@ -52,10 +52,12 @@ func (r request) keepBackups() (any, error) {
 			return apierr.Conflict("the swarm has no off-site backups: set them up with `meshswarm backup " +
 				"--outside FILE`")
 		}
-		outcome = replacedKeys(c.Backups, s)
-		if outcome.KeyChanged {
-			return errOtherKey
+
+		former, err := formerKey(c.Backups, s)
+		if err != nil {
+			return err
 		}
+		outcome = api.BackupOutcome{Former: former}
 		if s.CheckPassphrase && outcome.Former != nil {
 			outcome.Unchanged = true
 			return errUnchanged
@@ -95,16 +97,18 @@ func (r request) checkBackupStore(ctx context.Context, s api.BackupSetting) erro
 	return nil
 }
 
-// replacedKeys returns the part of the outcome that tells the user whether s replaces the keys of earlier backups.
-func replacedKeys(before *state.Backups, s api.BackupSetting) (outcome api.BackupOutcome) {
+// formerKey returns api.BackupOutcome.Former. It refuses a setting that replaces the store's key.
+func formerKey(before *state.Backups, s api.BackupSetting) ([]byte, error) {
 	if before == nil || s.Store == "" {
-		return outcome
+		return nil, nil
 	}
+
 	former, formerErr := snapshot.ParseOffSite(before.Store)
 	next, err := snapshot.ParseOffSite([]byte(s.Store))
-	outcome.KeyChanged = formerErr == nil && err == nil && !former.SameKey(next)
-	outcome.Former = backup.Sample(before.Key)
-	return outcome
+	if formerErr == nil && err == nil && !former.SameKey(next) {
+		return nil, errOtherKey
+	}
+	return backup.Sample(before.Key), nil
 }
 
 // withSetting returns the swarm's backup configuration with s applied. Only a first setup includes volumes by default,

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -74,10 +75,10 @@ func TestReplacedKeys(t *testing.T) {
 		"another key":        {before, file("B", "/a"), "old passphrase", true, false},
 		"another passphrase": {before, file("A", "/a"), "new passphrase", false, true},
 	} {
-		got := replacedKeys(c.before, api.BackupSetting{Store: c.store})
-		if rejects := backup.Rejects(got.Former, []byte(c.passphrase)); got.KeyChanged != c.newKey ||
-			rejects != c.newPhrase {
-			t.Errorf("%s: new key %t, new passphrase %t", name, got.KeyChanged, rejects)
+		former, err := formerKey(c.before, api.BackupSetting{Store: c.store})
+		rejects := backup.Rejects(former, []byte(c.passphrase))
+		if errors.Is(err, errOtherKey) != c.newKey || rejects != c.newPhrase {
+			t.Errorf("%s: %v, new passphrase %t", name, err, rejects)
 		}
 	}
 }

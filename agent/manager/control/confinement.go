@@ -14,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/sched/constraint"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -55,12 +54,9 @@ func confinementWarnings(s *state.Service) (warnings []string) {
 }
 
 // checkScopeLimits refuses a scope, which may be nil, with limits that the swarm cannot apply.
-func checkScopeLimits(v state.View, s *state.Scope) error {
+func checkScopeLimits(s *state.Scope) error {
 	if s == nil {
 		return nil
-	}
-	if s.Confinement.Sleep > 0 && !feature.Sleep.At(v.Level()) {
-		return apierr.Conflict("%w", feature.Sleep.RefusalOf("--sleep"))
 	}
 	if err := constraint.Check(s.Confinement.Constraints); err != nil {
 		return apierr.Invalid("%w", err)

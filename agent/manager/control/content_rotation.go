@@ -13,7 +13,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 func (r request) rotateSecret() (any, error) { return r.rotateContent(state.KindSecret) }
@@ -67,9 +66,7 @@ func (r request) rotateContent(k state.Kind) (any, error) {
 		if k == state.KindSecret {
 			ops = append(ops, state.ExchangeVolumeSecret(v, old.Key(), answer.ID)...)
 		}
-		if feature.RotatedContents.At(v.Level()) {
-			ops = append(ops, state.RememberRotated(v, old)...)
-		}
+		ops = append(ops, state.RememberRotated(v, old)...)
 
 		answer.Previous = retired.Annotations().Name
 		answer.Services = slices.Clone(rotation.Services)

@@ -54,12 +54,12 @@ func (w *world) runWithStartingFiles(backups *state.Backups) {
 func TestSnapshotJustAfterFirstWrite(t *testing.T) {
 	const nextReport = 20 * time.Second
 	for name, c := range map[string]struct {
-		isWritten, isOf06, lacksBackup bool
-		refusal                        string
-		within                         time.Duration
+		isWritten, isSilent, lacksBackup bool
+		refusal                          string
+		within                           time.Duration
 	}{
 		"the node compares at once": {isWritten: true, within: time.Second},
-		"a node of 0.6 takes time":  {isWritten: true, isOf06: true, within: nextReport + time.Second},
+		"the node cannot be asked":  {isWritten: true, isSilent: true, within: nextReport + time.Second},
 		"no task has written":       {refusal: "only once a task has changed"},
 		"the backup is off":         {isWritten: true, lacksBackup: true, refusal: "x-copies"},
 	} {
@@ -69,9 +69,9 @@ func TestSnapshotJustAfterFirstWrite(t *testing.T) {
 				w.runWithStartingFiles(&state.Backups{Volumes: !c.lacksBackup, Store: []byte("store")})
 
 				compare := func() (answer state.VolumeAnswer, _ error) {
-					if c.isOf06 {
+					if c.isSilent {
 						time.AfterFunc(nextReport, func() { w.reportVolume(state.Volume{}) })
-						return answer, errors.New("this node does not know how")
+						return answer, errors.New("the stream has ended")
 					}
 					if c.isWritten {
 						time.AfterFunc(time.Millisecond, func() { w.reportVolume(state.Volume{}) })

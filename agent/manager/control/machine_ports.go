@@ -10,7 +10,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // This file records a service's state.MachineRule, which the nodes enforce. A new service is closed. An older one is
@@ -39,11 +38,7 @@ func sortedSet(lists ...[]string) []string {
 }
 
 // newMachineRule returns the rule of a new service.
-func (b *Backend) newMachineRule(v state.View, s *state.Service) state.MachineRule {
-	if !feature.ClosedMachines.At(v.Level()) {
-		return state.MachineRule{}
-	}
-
+func (b *Backend) newMachineRule(s *state.Service) state.MachineRule {
 	rule := state.MachineRule{ClosedFrom: state.ClosedForAll}
 	if b.scope == nil {
 		rule.Approved = sortedSet(machineEntries(&s.Spec))
@@ -52,11 +47,10 @@ func (b *Backend) newMachineRule(v state.View, s *state.Service) state.MachineRu
 }
 
 // nextMachineRule returns the rule of a service after an update. s has its new SpecVersion.
-func (b *Backend) nextMachineRule(v state.View, s, old *state.Service, rollback bool) state.MachineRule {
+func (b *Backend) nextMachineRule(s, old *state.Service, rollback bool) state.MachineRule {
 	rule := old.Machine
 	goesBack := rollback || (b.action != nil && b.action.Undoes)
 	switch {
-	case !feature.ClosedMachines.At(v.Level()):
 	case s.SpecVersion == old.SpecVersion:
 		if rule.ClosedFrom == 0 && !b.mayStayOpen(&s.Spec, &old.Spec) {
 			rule.ClosedFrom = state.ClosedForAll // no new task will come that could be closed
@@ -96,10 +90,6 @@ func onlyRestarts(s, old *state.Service) bool {
 // closeMachines gives the services of a deploy that has succeeded their final rules, also those that it has not
 // changed. Each has its own transaction, because all of them may not fit into a batch.
 func (d *deployRunner) closeMachines(v state.View, done *state.Deploy) {
-	if !feature.ClosedMachines.At(v.Level()) {
-		return
-	}
-
 	for i := range done.Services {
 		spec := &done.Services[i].Spec
 		s := v.ServiceByName(spec.Name)

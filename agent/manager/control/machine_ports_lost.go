@@ -13,7 +13,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // This file keeps a service from before level 7 from losing a port of its machine that the nodes have seen it use. A
@@ -25,12 +24,12 @@ const maxServicesAsked = 16
 
 // HasOpenMachines reports whether a deploy would close the machines of any service.
 func HasOpenMachines(v state.View) bool {
-	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return isStillOpen(v, s) })
+	return slices.ContainsFunc(v.Services(), isStillOpen)
 }
 
 // isStillOpen reports whether a deploy would close the machines of a service, which may be nil.
-func isStillOpen(v state.View, s *state.Service) bool {
-	return s != nil && s.Machine.ClosedFrom == 0 && visibleService(s) && feature.ClosedMachines.At(v.Level())
+func isStillOpen(s *state.Service) bool {
+	return s != nil && s.Machine.ClosedFrom == 0 && visibleService(s)
 }
 
 // lostPorts returns what the services that are still open would lose with new specs. It asks no node about others.
@@ -40,7 +39,7 @@ func (b *Backend) lostPorts(v state.View, specs ...*swarm.ServiceSpec) []api.Los
 	asking.SetLimit(maxServicesAsked)
 	for i, spec := range specs {
 		old := v.ServiceByName(spec.Name)
-		if !isStillOpen(v, old) {
+		if !isStillOpen(old) {
 			continue
 		}
 
@@ -113,7 +112,7 @@ func (b *Backend) checkLostPorts(req api.DeployRequest) error {
 // mustClose reports whether a deploy has been told to close the machines of a service, so that it is not needless.
 func mustClose(v state.View, req api.DeployRequest) bool {
 	return req.ClosesPorts && slices.ContainsFunc(req.Listed, func(l state.ListedService) bool {
-		return isStillOpen(v, v.ServiceByName(l.Name))
+		return isStillOpen(v.ServiceByName(l.Name))
 	})
 }
 

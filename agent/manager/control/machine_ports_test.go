@@ -125,9 +125,6 @@ func TestNextMachineRule(t *testing.T) {
 		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
 		return s
 	}
-	swarmAt := func(level int) state.View {
-		return state.New().View().With([]state.Object{&state.Cluster{ID: "swarm", Level: level}})
-	}
 	admin, deployer := Backend{}, Backend{scope: &state.Scope{}}
 	deploys, undoes := Backend{action: &deploy.Action{}}, Backend{action: &deploy.Action{Undoes: true}}
 
@@ -149,20 +146,17 @@ func TestNextMachineRule(t *testing.T) {
 		old.Machine = state.MachineRule{ClosedFrom: state.ClosedForAll, Approved: strings.Split(c.approved, ",")}
 
 		const rollback = false
-		rule := c.by.nextMachineRule(swarmAt(state.Level), service(c.has), old, rollback)
+		rule := c.by.nextMachineRule(service(c.has), old, rollback)
 		if got := strings.Join(rule.Approved, ","); got != c.want {
 			t.Errorf("%s: %q is approved, want %q", name, got, c.want)
 		}
 	}
 
-	rule := deployer.nextMachineRule(swarmAt(state.Level), service(both), service(a), false)
+	rule := deployer.nextMachineRule(service(both), service(a), false)
 	if rule.ClosedFrom != state.ClosedForAll || !slices.Equal(rule.Approved, []string{a}) {
 		t.Errorf("a deployer's entry for a service from 0.6 gives %+v, want it closed without that entry", rule)
 	}
-	if rule := deployer.newMachineRule(swarmAt(state.Level), service(a)); rule.ClosedFrom == 0 || rule.Approved != nil {
+	if rule := deployer.newMachineRule(service(a)); rule.ClosedFrom == 0 || rule.Approved != nil {
 		t.Errorf("a deployer's new service has %+v, want it closed without an entry", rule)
-	}
-	if rule := admin.newMachineRule(swarmAt(state.Oldest), service(a)); rule.ClosedFrom != 0 || rule.Approved != nil {
-		t.Errorf("beside 0.6, a new service stores %+v", rule)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // oneOffRevision returns the revision of a one-off command, and for a tool the task beside which it runs.
@@ -21,9 +20,6 @@ func (r request) oneOffRevision(
 ) (_ *state.Revision, beside *state.Task, err error) {
 	if spec.Beside == "" && len(spec.Volumes) == 0 {
 		return s.OneOffRevision(v, spec.Hook), nil, nil
-	}
-	if err := feature.Tools.Check(v.Level()); err != nil {
-		return nil, nil, err
 	}
 
 	if spec.Beside == "" {

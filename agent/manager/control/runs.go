@@ -41,7 +41,7 @@ func (r request) startRun() (any, error) {
 
 		s := old.Clone()
 		if s.StackState() == state.StackAsleep { // the leader wakes the rest of the stack
-			s.Start(v.Level(), r.Now(), "job "+name)
+			s.Start(r.Now(), "job "+name)
 		}
 		awaitsStack := s.Sleep.Phase == state.SleepWaking
 		if err := checkStarted(s); err != nil && !awaitsStack {

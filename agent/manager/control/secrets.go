@@ -80,9 +80,6 @@ func (b *Backend) CreateSecret(spec swarm.SecretSpec) (string, error) {
 		if v.SecretByName(spec.Name) != nil {
 			return nil, apierr.Conflict("secret %s already exists", spec.Name)
 		}
-		if err := checkCertificateSecret(v, &spec); err != nil {
-			return nil, err
-		}
 		return []state.Op{{Action: state.Create, Object: &state.Secret{ID: id, Spec: spec}}}, nil
 	})
 }

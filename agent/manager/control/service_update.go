@@ -89,7 +89,7 @@ func (b *Backend) UpdateService(
 		changeWarnings = append(changeWarnings, stackWarnings...)
 		s.KeepPorts(old, revisionsOf(v, old))
 		ops := b.serviceUpdate(s, old, rollback)
-		s.Machine = b.nextMachineRule(v, s, old, rollback)
+		s.Machine = b.nextMachineRule(s, old, rollback)
 		if rollback {
 			return ops, nil
 		}

@@ -101,7 +101,7 @@ func (b *Backend) CreateService(
 		if err := b.checkService(v, s, nil); err != nil {
 			return nil, err
 		}
-		s.Machine = b.newMachineRule(v, s)
+		s.Machine = b.newMachineRule(s)
 		b.planHooks(s, nil, false)
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
@@ -155,7 +155,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if err := cmp.Or(checkSites(v, s, dryRun), checkChallengePorts(v, s)); err != nil {
 		return err
 	}
-	s.AllowsByPool = b.allowsByPool(v, s, old)
+	s.AllowsByPool = b.allowsByPool(s, old)
 	ports := newPorts(s, old)
 	if err := checkIngress(v, ports); err != nil {
 		return err

@@ -27,7 +27,7 @@ const maxGuardRefusals = 20
 // rely on a guard that the other removes.
 func (b *Backend) followGuards(v state.View, ops []state.Op) ([]state.Op, error) {
 	changed, removed := changedSites(v, ops)
-	if !v.InheritsGuards() || len(changed)+len(removed) == 0 {
+	if len(changed)+len(removed) == 0 {
 		return ops, nil
 	}
 
@@ -134,10 +134,6 @@ func joinRefusals(all []guardRefusal) error {
 func (b *Backend) deployRefusals(
 	now, target siteguard.Swarm, stack string, listed []string, restores bool,
 ) []guardRefusal {
-	if !now.Inherits {
-		return nil
-	}
-
 	change := siteguard.Request
 	if restores {
 		change = siteguard.Rollback
@@ -207,10 +203,6 @@ func (b *Backend) dryRunGuards(v state.View, req api.DryRunRequest) (refused []a
 // checkStepGuards refuses the actions of one step of a deploy if, together, they take a guard from a URL. The deploy
 // avoids that, unless another stack has changed its sites meanwhile.
 func (b *Backend) checkStepGuards(before, after state.View, d *state.Deploy) error {
-	if !before.InheritsGuards() {
-		return nil
-	}
-
 	change := deploy.GuardChange(d)
 	refusals := b.For(d.Run.Scope).guardRefusals(siteguard.Of(before), siteguard.Of(after), change, d.Stack, nil)
 	if len(refusals) == 0 {
@@ -235,7 +227,7 @@ func (b *Backend) keepGuards(whole state.View, previous *swarm.ServiceSpec) (kep
 // remove a stack one service at a time, in any order, so that must not be refused.
 func (b *Backend) leaveGuards(v state.View, removed *state.Service) (ops []state.Op) {
 	stack := removed.Spec.Labels[state.LabelStack]
-	if stack == "" || b.isPartOfDeploy || !v.InheritsGuards() || removed.Sites() == nil {
+	if stack == "" || b.isPartOfDeploy || removed.Sites() == nil {
 		return nil
 	}
 
@@ -270,9 +262,9 @@ func withSites(v state.View, old *state.Service, sites []sitespec.Site) *state.S
 }
 
 // allowsByPool returns the new value of s.AllowsByPool. old is nil for a new service.
-func (b *Backend) allowsByPool(v state.View, s, old *state.Service) bool {
+func (b *Backend) allowsByPool(s, old *state.Service) bool {
 	label := s.Spec.Labels[state.LabelWeb]
-	if label == "" || !v.InheritsGuards() || b.guardChange == siteguard.Rollback {
+	if label == "" || b.guardChange == siteguard.Rollback {
 		return s.AllowsByPool
 	}
 	return s.AllowsByPool || old == nil || b.action != nil || label != old.Spec.Labels[state.LabelWeb]
@@ -287,10 +279,8 @@ func describeGuards(v state.View, sites []api.Site) map[string]siteguard.OpenSit
 	}
 
 	open := map[string]siteguard.OpenSite{}
-	if sw.Inherits { // until then, nobody can write the option public
-		for _, o := range sw.OpenSites() {
-			open[o.Route()] = o
-		}
+	for _, o := range sw.OpenSites() {
+		open[o.Route()] = o
 	}
 	return open
 }

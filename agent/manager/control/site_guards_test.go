@@ -39,12 +39,12 @@ func (w *world) mustDeploy(services string) {
 	w.settle()
 }
 
-// setLevel gives the swarm a level, and records the open routes as a leader does.
-func (w *world) setLevel(level int) {
-	edit(w, state.View.Cluster, func(c *state.Cluster) {
-		c.Level = level
-		c.OpenRoutes = siteguard.Of(w.store.View()).OpenRoutes()
-	})
+// storeOldSites gives the service api sites from before guards were inherited, and migrates the swarm.
+func (w *world) storeOldSites(sites string) {
+	edit(w, func(v state.View) *state.Service { return v.ServiceByName("api") },
+		func(s *state.Service) { s.Spec.Labels[state.LabelWeb] = sites })
+	edit(w, state.View.Cluster,
+		func(c *state.Cluster) { c.OpenRoutes = siteguard.Of(w.store.View()).RoutesToKeepOpen() })
 }
 
 func TestServiceRollbackKeepsGuards(t *testing.T) {
@@ -145,7 +145,7 @@ func TestRemovalBelowAnotherStack(t *testing.T) {
 	})
 }
 
-// The routes of a swarm of the last release stay open, until a deploy settles them.
+// The routes from before guards were inherited stay open, until a deploy settles them.
 func TestOpenRoutesAfterUpgrade(t *testing.T) {
 	const root = "web=app:1 site=a.test:80,auth=users; "
 	inWorld(t, func(t *testing.T, w *world) {
@@ -163,13 +163,8 @@ func TestOpenRoutesAfterUpgrade(t *testing.T) {
 			}
 		}
 
-		w.setLevel(state.Oldest)
-		w.mustDeploy(root + "api=app:1 site=a.test/api:80 site=a.internal:80,allow=::1")
-		w.mustDeploy(root + "api=app:1 site=a.test/api:80 site=a.internal:80")
-		wantRefusal(t, "public, before the upgrade", w.setSites("api", "a.test/api:80,public"), "on all nodes")
-		wantOpen("before the upgrade")
-
-		w.setLevel(state.Level)
+		w.mustDeploy(root + "api=app:1")
+		w.storeOldSites("a.test/api:80 a.internal:80")
 		w.must(w.byHand("api", func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Image = "app:2" }))
 		wantOpen("after the upgrade", "a.internal", "a.test/api")
 

@@ -92,7 +92,7 @@ func (b *Backend) startOps(v state.View, services []*state.Service, cause string
 	for _, old := range services {
 		if old.IsStopped() {
 			s := old.Clone()
-			s.Start(v.Level(), b.Now(), cause)
+			s.Start(b.Now(), cause)
 			ops = append(ops, updateOp(s))
 		}
 	}
@@ -132,7 +132,7 @@ func (b *Backend) followStack(v state.View, s, old *state.Service) []string {
 		}
 	}
 	if s.StackState() == state.StackAsleep {
-		s.Start(v.Level(), b.Now(), "an update of service "+s.Spec.Name)
+		s.Start(b.Now(), "an update of service "+s.Spec.Name)
 	}
 	if s.StackState() != state.StackStopped {
 		return nil

@@ -221,7 +221,7 @@ func (r request) claimStores(ctx context.Context, first error) error {
 }
 
 // keepGeneration gives the new spec of a swarm its generation, which is not for users to set. Removing
-// state.LabelRestored is the take-over of 0.6's command.
+// state.LabelRestored by hand is a take-over, too.
 func keepGeneration(old, next *state.Cluster, now time.Time) {
 	delete(next.Spec.Labels, state.LabelGeneration)
 	if generation := old.Generation(); generation != "" {

@@ -15,7 +15,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -29,14 +28,6 @@ const (
 
 	validateByDNS = "let the CA validate through DNS, with `" + state.SetDNSProvider + "`"
 )
-
-// checkCertificateSecret refuses a new secret with a certificate that the swarm cannot provide.
-func checkCertificateSecret(v state.View, spec *swarm.SecretSpec) error {
-	if _, isCertificate := state.CertificateDomain(spec); !isCertificate {
-		return nil
-	}
-	return feature.TaskCertificates.Check(v.Level())
-}
 
 // checkChallengePorts refuses a service whose certificate a CA could not validate, because a web port is published.
 func checkChallengePorts(v state.View, s *state.Service) error {

@@ -117,7 +117,7 @@ func (r request) addUser() (any, error) {
 	var grant access.Grant
 	engines := r.askEnginesOnce()
 	err := r.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
-		if err := cmp.Or(checkNewUser(v, &req), checkScopeLimits(v, req.Scope)); err != nil {
+		if err := cmp.Or(checkNewUser(v, &req), checkScopeLimits(req.Scope)); err != nil {
 			return nil, err
 		}
 		c := v.Cluster().Clone()

@@ -35,7 +35,7 @@ func (r request) updateUser() (any, error) {
 		if user.Scope == nil {
 			return []state.Op{updateOp(c)}, nil
 		}
-		if err := checkScopeLimits(v, user.Scope); err != nil {
+		if err := checkScopeLimits(user.Scope); err != nil {
 			return nil, err
 		}
 		if c.Owners, out.Warnings, err = admitDeployer(v, before, user.Scope, update.Force, engines); err != nil {

@@ -20,7 +20,6 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -89,8 +88,8 @@ func (r request) takeSnapshot() (any, error) {
 	})
 }
 
-// firstSetTime is how long a request for a snapshot waits for a volume's set. A node of 0.6 notices a task's first
-// write only with its next report, which may be 20 seconds away.
+// firstSetTime is how long a request for a snapshot waits for a volume's set. A node that cannot be asked tells of a
+// task's first write only in its next report, which may be 20 seconds away.
 const firstSetTime = 30 * time.Second
 
 // awaitFirstSet waits for the set of a volume that is about to get one, as just after a task's first write.
@@ -328,14 +327,13 @@ func copyNotes(v state.View, s *state.Service) (notes []string) {
 		return notes
 	}
 	c := s.Spec.TaskTemplate.ContainerSpec
-	copiesUnnamed := state.KeepsUnnamed(s.Spec.Labels) && feature.UnnamedCopies.At(v.Level())
 	for _, m := range c.Mounts {
 		what := ""
 		switch {
 		case m.Type == mount.TypeBind:
 			what = "the bind mount"
 		case m.Type == mount.TypeVolume && m.Source == "":
-			if copiesUnnamed {
+			if state.KeepsUnnamed(s.Spec.Labels) {
 				continue
 			}
 			what = "the volume without a name"

@@ -68,12 +68,6 @@ func TestMachinePathsOutlastTheirTasks(t *testing.T) {
 	stored := []state.MachinePath{{Path: "/removed"}, {Path: "/running"}, {Path: "/slots/1"}, {Path: "/stopped"}}
 	reported := []state.MachinePath{{Path: "/running", Size: 2}}
 
-	change(f, f.store.View().Cluster(), func(c *state.Cluster) { c.Level = state.Oldest })
-	if got := mergeMachinePaths(f.store.View(), nil, reported); got != nil {
-		t.Errorf("a swarm that may have older nodes stores %v", got)
-	}
-
-	change(f, f.store.View().Cluster(), func(c *state.Cluster) { c.Level = state.Level })
 	want := []state.MachinePath{reported[0], stored[2], stored[3]}
 	if got := mergeMachinePaths(f.store.View(), stored, reported); !slices.Equal(got, want) {
 		t.Errorf("the node gets %v, want %v", got, want)

@@ -52,7 +52,7 @@ type clientSession struct {
 // session runs one session with the manager at addr until it ends. welcomed reports whether the manager accepted it.
 func (c *Client) session(ctx context.Context, addr string, timeout time.Duration) (welcomed bool, err error) {
 	facts := c.cfg.Facts() // may take a moment, and a manager does not wait long for them
-	first := upMessage{Facts: &facts, Digest: c.digest(), CanStretch: true}
+	first := upMessage{Facts: &facts, Digest: c.digest()}
 	clientCtx := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -5,16 +5,11 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // mergeMachinePaths returns what to store of a node's report. A node reports only the paths of its present tasks, so a
 // stored path stays for as long as a service mounts it: its stack may be stopped, or the node may have just started.
 func mergeMachinePaths(v state.View, stored, reported []state.MachinePath) []state.MachinePath {
-	if !feature.InPlaceBackups.At(v.Level()) {
-		return stored
-	}
-
 	merged := slices.Clone(reported)
 	isReported := map[string]bool{}
 	for _, p := range reported {

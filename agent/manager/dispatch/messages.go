@@ -89,9 +89,6 @@ type upMessage struct {
 	Usage *map[string]string `json:"Usage,omitempty"`
 	// Digest, in the first message, describes the assignments that the node has already.
 	Digest *assign.Digest `json:"Digest,omitempty"`
-	// CanStretch, in the first message, says that the node follows downMessage.Stretch, as all nodes do. Only leaders
-	// of 0.6 read it.
-	CanStretch bool `json:"CanStretch,omitempty"`
 }
 
 // downMessage is a message from the leader. An empty one is a heartbeat.

@@ -16,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 func TestSessionFlow(t *testing.T) {
@@ -65,8 +64,8 @@ func TestSessionFlow(t *testing.T) {
 	if got := f.store.View().Task("t2").RunningAt; !got.Equal(since) {
 		t.Errorf("runs since %s, then since %s", since, got)
 	}
-	if v := f.store.View(); v.Task("t2").Served != feature.OneShots.At(v.Level()) {
-		t.Errorf("at level %d, it is stored as a server: %t", v.Level(), v.Task("t2").Served)
+	if !f.store.View().Task("t2").Served {
+		t.Error("the task is not stored as a server")
 	}
 
 	// Statuses of another node's task and stale ones change nothing, and the client does not keep them forever.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -209,7 +208,7 @@ func (t *term) batchOf(view state.View, reports []report) state.Batch {
 			if st.Status.State == swarm.TaskStateRunning && next.RunningAt.IsZero() {
 				next.RunningAt = batch.Time
 			}
-			if state.ObservedOf(next.Status).Served && feature.OneShots.At(view.Level()) {
+			if state.ObservedOf(next.Status).Served {
 				next.Served = true
 			}
 			if again {

@@ -5,10 +5,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // HasVolumesToCopy reports whether a service has volumes that can be replicated.
@@ -28,17 +26,4 @@ func hasDataInUnnamed(spec *swarm.ServiceSpec) bool {
 		return !d.ReadOnly && (!dbimage.IsServer(c.Image) || dbimage.KeepsFilesAt(c.Image, d.Target))
 	}
 	return !slices.ContainsFunc(state.DataOf(spec, nil), mayHaveTheData)
-}
-
-// checkUnnamedCopies refuses copies for a service that has only unnamed volumes, while the swarm cannot make them.
-func checkUnnamedCopies(v state.View, s *state.Service) error {
-	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
-	if !policy.Active() || len(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)) > 0 {
-		return nil
-	}
-
-	if err := feature.UnnamedCopies.Check(v.Level()); err != nil {
-		return apierr.Invalid("%w", err)
-	}
-	return nil
 }

@@ -205,8 +205,7 @@ func Service(spec swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 // nil for a new service.
 func ServiceInSwarm(v state.View, s, old *state.Service) error {
 	return cmp.Or(checkReferences(v, s.Spec.TaskTemplate.ContainerSpec), checkTaskCount(s, old),
-		checkNewConstraints(s, old), ServiceFeatures(v, s, old), checkOffSiteStore(v, s), checkSecretEnv(v, s),
-		checkUnnamedCopies(v, s))
+		checkNewConstraints(s, old), ServiceFeatures(v, s, old), checkOffSiteStore(v, s), checkSecretEnv(v, s))
 }
 
 // CheckService returns why every manager would reject a service's spec, whatever else is in the swarm; nil if the spec

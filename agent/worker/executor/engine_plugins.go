@@ -103,8 +103,6 @@ func (ec *engineClient) builtinPlugins(info Engine) []swarm.PluginDescription {
 		name = state.GVisor
 	}
 	out := state.Runtime{Name: name, Why: ec.runtimeWhy, CanGVisor: info.hasGVisor()}.Plugins()
-	// Without this entry, a leader of 0.6 stops gVisor tasks before their replacements start.
-	out = append(out, state.SharedLocks())
 	out = append(out, state.MaxUlimits(usage.MaxUlimits(os.DirFS("/")))...) // the engine is in this process
 	ec.mu.Lock()
 	defer ec.mu.Unlock()

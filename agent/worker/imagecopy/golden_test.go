@@ -16,6 +16,6 @@ func TestGolden(t *testing.T) {
 	goldentest.CheckWords(t, map[string]any{"/v1/find": pathFind, "/v1/images/": pathImages, "Image-Size": headerSize})
 	goldentest.CheckWords(t, map[string]any{
 		"/v1/contents/": pathContents, "/v1/layers/": pathLayers, "/v1/prefetch": pathPrefetch,
-		"Image-Layers": headerLayers, "sha256:0@1": part{layer{digest: "sha256:0"}, 1},
+		"sha256:0@1": part{layer{digest: "sha256:0"}, 1},
 	})
 }

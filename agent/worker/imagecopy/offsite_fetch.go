@@ -169,7 +169,7 @@ func (x *Exchange) askOffSite(ctx context.Context, from holder, report func(stri
 		return json.NewDecoder(io.LimitReader(src, maxAnswer)).Decode(&a)
 	})
 	switch {
-	case !answered, err == nil && a == offSiteAnswer{}: // also a manager that is silent, or too old
+	case !answered, err == nil && a == offSiteAnswer{}: // also a manager that is silent
 		return a, ErrNowhere
 	case err == nil && !validID(a.Root):
 		return a, errors.New(a.Err)

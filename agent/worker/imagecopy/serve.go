@@ -108,7 +108,6 @@ func (x *Exchange) serveImage(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method == http.MethodHead {
 		w.Header().Set(headerSize, strconv.FormatInt(found.Size, 10))
-		w.Header().Set(headerLayers, "1")
 		if image, ok := x.pushable(r.Context(), found); ok && len(image.layers) <= maxParts {
 			w.Header().Set(headerDiffIDs, strings.Join(image.layers, " "))
 		}

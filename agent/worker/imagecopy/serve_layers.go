@@ -17,9 +17,7 @@ import (
 const (
 	pathContents = "/v1/contents/"
 	pathLayers   = "/v1/layers/"
-	// headerLayers is in every answer to HEAD. Only nodes of 0.6 read it: without it they ask for the whole archive.
-	headerLayers = "Image-Layers"
-	// headerDiffIDs, in the same answer, lists the image's layers if the node can serve it faster without the lowest
+	// headerDiffIDs, in the answer to HEAD, lists the image's layers if the node can serve it faster without the lowest
 	// ones. The caller then says in paramOmit how many of those it has.
 	headerDiffIDs = "Image-Diff-Ids"
 	paramOmit     = "omit"

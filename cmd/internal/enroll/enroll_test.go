@@ -77,8 +77,8 @@ func addingTo(t *testing.T, token string, nodes ...swarm.Node) *adding {
 }
 
 func TestInvite(t *testing.T) {
-	a := addingTo(t, "token", node("a", "0.7", 6, manager("10.0.0.1:2377", false)), node("b", "0.6", 6, nil),
-		node("c", "0.6", 6, manager("10.0.0.3:2377", true)), node("d", "0.6", 6, &swarm.ManagerStatus{Addr: "down"}))
+	a := addingTo(t, "token", node("a", "0.8", 7, manager("10.0.0.1:2377", false)), node("b", "0.7", 7, nil),
+		node("c", "0.7", 7, manager("10.0.0.3:2377", true)), node("d", "0.7", 7, &swarm.ManagerStatus{Addr: "down"}))
 	// This ssh knows the host by another address.
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+"/ssh", []byte("#!/bin/sh\necho hostname 2001:db8::1\n"), 0o700); err != nil {
@@ -89,16 +89,16 @@ func TestInvite(t *testing.T) {
 	var got Request
 	_, err := a.invite(t.Context(), &got)
 	want := Request{
-		Token: "token", Version: "0.6", Managers: []string{"10.0.0.1:2377", "10.0.0.3:2377", "[2001:db8::1]:2377"},
+		Token: "token", Version: "0.7", Managers: []string{"10.0.0.1:2377", "10.0.0.3:2377", "[2001:db8::1]:2377"},
 		Fallbacks: []string{"[2001:db8::1]:2377"},
 	}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Error(err, diff)
 	}
 	for want, a := range map[string]*adding{
-		"no longer supports": addingTo(t, "token", node("a", "0.5.0", 5, manager("", true))),
-		"only an admin":      addingTo(t, "", node("a", "0.6", 6, manager("", true))),
-		"no leader":          addingTo(t, "token", node("a", "0.6", 6, manager("", false))),
+		"no longer supports": addingTo(t, "token", node("a", "0.6.0", 6, manager("", true))),
+		"only an admin":      addingTo(t, "", node("a", "0.7", 7, manager("", true))),
+		"no leader":          addingTo(t, "token", node("a", "0.7", 7, manager("", false))),
 	} {
 		if _, err := a.invite(t.Context(), &Request{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -107,7 +107,7 @@ func TestInvite(t *testing.T) {
 }
 
 func TestChooseBinary(t *testing.T) {
-	command.Version = "0.6"
+	command.Version = "0.7"
 	for _, c := range []struct {
 		name, arch, installed string
 		laptop                bool
@@ -121,8 +121,8 @@ func TestChooseBinary(t *testing.T) {
 		{name: "never that of a laptop", arch: runtime.GOARCH, laptop: true, want: "?"},
 		{name: "the machine's own", arch: "other", installed: "sum", want: ""},
 	} {
-		a := addingTo(t, "token", node("both", "0.6", 6, manager("", true)), node("worker", "0.6", 6, nil),
-			node("manager", "0.6", 6, manager("", false)), node("newer", "0.7", 6, manager("", false)))
+		a := addingTo(t, "token", node("both", "0.7", 7, manager("", true)), node("worker", "0.7", 7, nil),
+			node("manager", "0.7", 7, manager("", false)), node("newer", "0.8", 7, manager("", false)))
 		a.Laptop, a.release = c.laptop, map[string]upgrade.Binary{"both": {}}
 		var r Request
 		in, err := a.invite(t.Context(), &r)

@@ -32,7 +32,7 @@ var errNoManager = errors.New("it is not a manager")
 
 // add makes a machine a node. If there is no client for the swarm yet, this machine's login stays open to carry one.
 func (a *adding) add(ctx context.Context, m machine) (err error) {
-	r, isFirst := Request{Up: a.up, Sudo: a.sudo, WantSurvey: true, WantSteps: a.sudo}, a.swarm == nil
+	r, isFirst := Request{Up: a.up, Sudo: a.sudo, WantSurvey: true}, a.swarm == nil
 	var in invitation
 	if isFirst {
 		c, _ := command.ReadContext(a.ContextName()) // there may be none

@@ -95,7 +95,7 @@ func TestFreeName(t *testing.T) {
 
 // Managers that know each other by private addresses are not moved for a newcomer.
 func TestReachManagers(t *testing.T) {
-	nodes := []swarm.Node{node("a", "0.6", 6, manager("10.0.0.1:2377", true)), node("b", "0.6", 6, nil)}
+	nodes := []swarm.Node{node("a", "0.7", 7, manager("10.0.0.1:2377", true)), node("b", "0.7", 7, nil)}
 	in := invitation{nodes, nodes[:1], map[string]machine{"192.0.2.1:2377": {"ssh://ada@a", "a"}}}
 	if err := (&adding{role: "worker"}).reachManagers(t.Context(), in, "192.0.2.1:2377"); err != nil {
 		t.Error(err)

@@ -32,12 +32,10 @@ type Request struct {
 	Hostname string `json:"Hostname,omitempty"`
 	// OnlyManager leaves the machine alone unless it is a manager already.
 	OnlyManager bool `json:"OnlyManager,omitempty"`
-	// Sudo allows the steps that need root. Password is for sudo.
+	// Sudo allows the steps that need root. The machine announces each before it runs, in a Result with only Step.
+	// Password is for sudo.
 	Sudo     bool   `json:"Sudo,omitempty"`
 	Password string `json:"Password,omitempty"`
-	// WantSteps is set with Sudo. The machine announces each step for root before it runs, in a Result with only Step,
-	// but 0.6 does so only if it is asked to.
-	WantSteps bool `json:"WantSteps,omitempty"`
 }
 
 // Removal is a line of JSON from `node rm`. Without Uninstall it only asks for the IDs of the node and its swarm.

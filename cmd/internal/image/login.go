@@ -3,14 +3,12 @@ package image
 import (
 	"bufio"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
 
-	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/cli/cli/config"
 	"github.com/docker/cli/cli/config/credentials"
@@ -56,7 +54,7 @@ func LoginCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			answer, err := checkLogin(c.Context, node,
+			answer, err := node.RegistryLogin(c.Context,
 				registry.AuthConfig{Username: user, Password: password, ServerAddress: key})
 			if err != nil {
 				return err
@@ -72,20 +70,6 @@ func LoginCommand(p *command.Program) *cli.Command {
 			return nil
 		}),
 	}
-}
-
-// checkLogin has the node try a login. A manager of 0.6 does not do that for deployers, so theirs is first tried when
-// it is used.
-func checkLogin(ctx context.Context, node *client.Client,
-	auth registry.AuthConfig) (registry.AuthenticateOKBody, error) {
-	answer, err := node.RegistryLogin(ctx, auth)
-	wasNotTried := errdefs.IsPermissionDenied(err) || errdefs.IsNotFound(err)
-	if wasNotTried && DeployerScope(ctx, node) != nil {
-		return registry.AuthenticateOKBody{
-			Status: "The login is stored, but not checked: a build or `deploy --with-registry-auth` will try it.",
-		}, nil
-	}
-	return answer, err
 }
 
 // maxPassword is the longest password. Encoded and with its names, it fits into the 64 KiB that a service's login has.

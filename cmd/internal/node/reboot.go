@@ -17,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // rebooting is one run of `node reboot`.
@@ -67,11 +66,7 @@ func rebootCommand(p *command.Program) *cli.Command {
 }
 
 func (r *rebooting) rebootAll(ctx context.Context, args []string) error {
-	level, err := api.New(r.swarm).Level(ctx)
-	if err != nil {
-		return err
-	}
-	if err := feature.Reboots.Check(level); err != nil {
+	if _, err := api.New(r.swarm).Level(ctx); err != nil { // a swarm that is too old would stop tasks with data
 		return err
 	}
 

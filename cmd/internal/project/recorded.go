@@ -9,7 +9,7 @@ import (
 )
 
 // recordBinds labels each service with the project's paths that stay bind mounts, so that the swarm's backup includes
-// them. A deployer adds no bind mounts, and a manager of 0.6 would refuse the label from one.
+// them. A deployer adds no bind mounts.
 func (a *adapter) recordBinds() {
 	if a.swarm.ForDeployer {
 		return

@@ -65,7 +65,7 @@ func TestWaysOutOfConflicts(t *testing.T) {
 			"dist/1.js=1 dist/index.html=1 dist/stats=t", "dist/1.js=1 dist/2.js=2 dist/index.html=22 dist/stats=t"},
 	} {
 		for way, want := range map[string]string{fetch: c.fetched, overwrite: c.overwritten} {
-			for node, hashesLittle := range map[string]bool{"today": false, "0.6": true} {
+			for node, hashesLittle := range map[string]bool{"hashes": false, "sizes": true} {
 				t.Run(name+"/"+way+"/"+node, func(t *testing.T) {
 					t.Parallel()
 					s := &site{T: t, hashesLittle: hashesLittle}

@@ -32,7 +32,7 @@ type site struct {
 	// of05 has the swarm store seeds as 0.5 did, without origins.
 	of05, olderDefaults bool
 	readOnly, removes   bool
-	// hashesLittle makes the node report only the size of an edited file, like a node of 0.6.
+	// hashesLittle makes the node report only the size of an edited file, as it does for a large one.
 	hashesLittle bool
 	// covers adds an unnamed volume at /p/uploads.
 	covers bool

@@ -243,8 +243,8 @@ type anyBytes struct{}
 
 func (anyBytes) Read(p []byte) (int, error) { return len(p), nil }
 
-// load has the node's engine load an image. A node of 0.6 takes no delta, and gets gzip instead. Some versions of
-// Podman refuse that, so after a refusal the image is sent again uncompressed.
+// load has the node's engine load an image. One that does not go as a delta is compressed with gzip. Some versions
+// of Podman refuse that, so after a refusal the image is sent again uncompressed.
 func load(ctx context.Context, node *client.Client, key delta.Key, image projectfiles.Image) error {
 	request := func(body io.Reader) error {
 		answer, err := node.ImageLoad(ctx, body, client.ImageLoadWithQuiet(true))

@@ -16,16 +16,12 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
-// checkTools refuses a swarm whose managers would ignore a command's own image or volumes.
+// checkTools refuses a swarm that is too old for this command, and would ignore the image or the volumes.
 func checkTools(ctx context.Context, node *client.Client) error {
-	level, err := api.New(node).Level(ctx)
-	if err != nil {
-		return err
-	}
-	return feature.Tools.Check(level)
+	_, err := api.New(node).Level(ctx)
+	return err
 }
 
 // runTool is `exec --image`. As in exec, the first word is the program, whatever the image's entrypoint.

@@ -117,10 +117,6 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	if err != nil {
 		return err
 	}
-	err = checkOldSwarmGuards(c.Context, node, service.Spec, o.web.GetSlice(), o.remove.web.GetSlice())
-	if err != nil {
-		return err
-	}
 	had := service.Spec.TaskTemplate
 	had.ContainerSpec = new(pointer.Value(had.ContainerSpec)) // the change is made in place
 	change := specChange{o: o, set: c.IsSet, node: node, spec: &service.Spec}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 
@@ -14,8 +13,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
-	"github.com/meshswarm/meshswarm/state/siteguard"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
@@ -87,37 +84,6 @@ func droppedOptions(sites, added []sitespec.Site) (warnings []string) {
 		warnings = append(warnings, text)
 	}
 	return warnings
-}
-
-// checkOldSwarmGuards refuses added sites that take a guard from a URL, in a swarm of the last release, whose leader
-// would accept them. It has no option public, so the user removes the site in the same update instead.
-func checkOldSwarmGuards(
-	ctx context.Context, node *client.Client, present swarm.ServiceSpec, add, remove []string,
-) error {
-	present.Labels = maps.Clone(present.Labels)
-	if _, err := changeSites(&present, nil, remove); err != nil {
-		return err
-	}
-	before := siteguard.Swarm{}.With(&present)
-
-	if _, err := changeSites(&present, add, nil); err != nil {
-		return err
-	}
-	losses := siteguard.Losses(before, before.With(&present), siteguard.Request)
-
-	i := slices.IndexFunc(losses, func(l siteguard.Loss) bool { return l.Was.Route() == l.Now.Route() })
-	if i < 0 {
-		return nil
-	}
-
-	level, err := api.New(node).Level(ctx)
-	if err != nil || feature.InheritedGuards.At(level) {
-		return err
-	}
-
-	l := losses[i]
-	return fmt.Errorf("site %s would lose %s: keep that, or remove it on purpose with --web-rm %s --web-add %s",
-		l.URL(), l.Options(), shellWord(l.URL()), shellWord(l.Now.String()))
 }
 
 func shellWord(text string) string {

@@ -77,9 +77,6 @@ func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, nam
 // LookUpInSwarm asks a manager which of the swarm's own images a name refers to.
 func LookUpInSwarm(ctx context.Context, node *client.Client, name string) *Tag {
 	known, err := api.New(node).KnownTag(ctx, name)
-	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
-		known.Image, err = knownToLastRelease(ctx, node, name), nil
-	}
 	if known.Image != nil {
 		return SwarmsTag(name, *known.Image)
 	}
@@ -88,22 +85,6 @@ func LookUpInSwarm(ctx context.Context, node *client.Client, name string) *Tag {
 		err = errdefs.ErrNotFound.WithMessage("no manager has the image " + name)
 	}
 	return &Tag{Name: name, Err: err, inSwarm: true}
-}
-
-// knownToLastRelease is KnownTag.Image for a manager without that route. It may ask a registry, whose answer counts
-// only if the manager has that image.
-func knownToLastRelease(ctx context.Context, node *client.Client, name string) *registry.DistributionInspect {
-	t := Tag{Name: name}
-	t.Found, t.Err = node.DistributionInspect(ctx, name, "")
-	if t.Err != nil {
-		return nil
-	}
-	if t.IsConfirmed() {
-		if _, err := node.ImageInspect(ctx, name+"@"+t.Found.Descriptor.Digest.String()); err != nil {
-			return nil
-		}
-	}
-	return &t.Found
 }
 
 // SwarmsTag returns the answer for an image that a manager has described without a registry.

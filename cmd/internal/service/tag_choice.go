@@ -172,8 +172,7 @@ func (t *Tag) uncheckedError(u TagUser) error {
 		u, u.WithoutCheck)
 }
 
-// hasStoredLogin reports whether the swarm keeps a service's login for the repository of a tag. A manager of the last
-// release does not tell.
+// hasStoredLogin reports whether the swarm keeps a service's login for the repository of a tag.
 func hasStoredLogin(ctx context.Context, node *client.Client, tag string, u TagUser) bool {
 	if u.Has == nil {
 		return false

@@ -3,7 +3,6 @@ package stack
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -11,7 +10,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // A content that a rotation has replaced may have leaked. So a deploy of files that still have it keeps what the
@@ -80,18 +78,8 @@ func (plan *stackPlan) wasRotated(ctx context.Context, k *stackContent, known []
 		}
 	}
 
-	own := api.New(plan.node)
-	level, err := own.Level(ctx)
-	if err != nil || !feature.RotatedContents.At(level) {
-		return false, err
-	}
-
 	name := state.ContentName{Kind: state.Kind(k.Name), Stack: plan.stack.Name, Name: want.Name}
-	rotated, err := own.WasRotated(ctx, name, want.Data)
-	if api.StatusOf(err) == http.StatusNotFound { // a node without the route has no records
-		return false, nil
-	}
-	return rotated, err
+	return api.New(plan.node).WasRotated(ctx, name, want.Data)
 }
 
 // contentAt returns the file and line of a secret or config as the prefix of a message, or "".

@@ -179,18 +179,19 @@ func (plan *stackPlan) review(ctx context.Context) error {
 	}
 	ofStack := []func(context.Context) error{
 		plan.sharedVolumes, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
-		plan.warnOfTwin, plan.warnOfNoWAL, plan.warnOfShortShutdowns, plan.noteClosedPaths,
+		plan.warnOfTwin, plan.warnOfNoWAL, plan.warnOfShortShutdowns,
 	}
 	for _, check := range ofStack {
 		if err := check(ctx); err != nil {
 			return err
 		}
 	}
+	plan.noteClosedPaths()
 	plan.explainDefaults()
 	for _, loss := range plan.losses() {
 		plan.p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
 	}
-	return plan.warnOfLostGuards(ctx)
+	return nil
 }
 
 // withRefusals adds to a stack's errors what the managers would refuse, so that one run reports all.

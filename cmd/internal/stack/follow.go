@@ -27,7 +27,7 @@ const longSilence = 5 * time.Second
 
 // asking is the backoff between two polls of a deploy while nothing happens. The pause is longer, up to converge.Poll,
 // if even the fastest poll is slow, because the stack is large or the node is far away. The leader also holds a poll
-// until it has news (api.SeenHeader), unless it is of 0.6.
+// until it has news (api.SeenHeader).
 var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 50 * time.Millisecond}
 
 // progressFunc returns the state of a deploy, with its messages from an index on.

@@ -14,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 )
 
@@ -39,11 +38,8 @@ func (plan *stackPlan) guardedSites() (before, after siteguard.Swarm) {
 
 // keepGuards gives the services of a rollback the guards that the stack's sites have got since. The leader would keep
 // them, too, but the plan and the history should show the specs that will run.
-func (plan *stackPlan) keepGuards(level int) {
+func (plan *stackPlan) keepGuards() {
 	before, after := plan.guardedSites()
-	before.Inherits = feature.InheritedGuards.At(level)
-	after.Inherits = before.Inherits
-
 	for _, l := range siteguard.Losses(before, after, siteguard.Rollback) {
 		fmt.Fprintln(plan.p.Err, l.Note())
 	}
@@ -56,27 +52,7 @@ func (plan *stackPlan) keepGuards(level int) {
 	}
 }
 
-// warnOfLostGuards names the guards that a deploy removes in a swarm of the last release, whose leader accepts that.
-func (plan *stackPlan) warnOfLostGuards(ctx context.Context) error {
-	before, after := plan.guardedSites()
-	losses := siteguard.Losses(before, after, siteguard.Request)
-	if losses == nil {
-		return nil
-	}
-
-	level, err := api.New(plan.node).Level(ctx)
-	if err != nil || feature.InheritedGuards.At(level) {
-		return err
-	}
-
-	for _, l := range losses {
-		plan.p.Warn([]string{fmt.Sprintf("warning: this deploy removes %s from %s; to keep it, add it under x-web",
-			l.Options(), l.URL())})
-	}
-	return nil
-}
-
-// swarmSites is guardedSites with the sites of all stacks, and with inherited guards.
+// swarmSites is guardedSites with the sites of all stacks.
 func (plan *stackPlan) swarmSites() (before, after siteguard.Swarm) {
 	var others []*swarm.ServiceSpec
 	for i, s := range plan.have.all {
@@ -86,25 +62,15 @@ func (plan *stackPlan) swarmSites() (before, after siteguard.Swarm) {
 	}
 
 	before, after = plan.guardedSites()
-	before.Inherits, after.Inherits = true, true
 	return before.With(others...), after.With(others...)
 }
 
 // noteClosedPaths names the paths that inherit a new guard from the deploy, because one may be a webhook.
-func (plan *stackPlan) noteClosedPaths(ctx context.Context) error {
-	closed := siteguard.Closings(plan.swarmSites())
-	if closed == nil {
-		return nil
+func (plan *stackPlan) noteClosedPaths() {
+	if closed := siteguard.Closings(plan.swarmSites()); closed != nil {
+		fmt.Fprintf(plan.p.Err, "note: this deploy closes %s; to keep a path open, give it the option public\n",
+			strings.Join(closed, ", "))
 	}
-
-	level, err := api.New(plan.node).Level(ctx)
-	if err != nil || !feature.InheritedGuards.At(level) {
-		return err
-	}
-
-	fmt.Fprintf(plan.p.Err, "note: this deploy closes %s; to keep a path open, give it the option public\n",
-		strings.Join(closed, ", "))
-	return nil
 }
 
 // addsGuards reports whether the deploy gives a URL a guard that an undo keeps.

@@ -5,14 +5,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -30,22 +28,17 @@ func TestRotatedContentStays(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		have         []swarm.Secret
-		level        int
 		isRemembered bool
 		want         string
 	}{
-		"the old version exists":  {have: []swarm.Secret{retired, rotated}, level: state.Oldest, want: "keep c new"},
+		"the old version exists":  {have: []swarm.Secret{retired, rotated}, want: "keep c new"},
 		"the old version is gone": {have: []swarm.Secret{rotated}, isRemembered: true, want: "keep c new"},
 		"the stack was removed":   {isRemembered: true, want: "`meshswarm config create c FILE`"},
 		"it was rotated back":     {have: []swarm.Secret{retired, config("back", "c", "leaked")}, want: "keep c back"},
 		"it was never rotated":    {have: []swarm.Secret{rotated}, want: "create c-"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if c.level == 0 {
-				c.level = state.Level
-			}
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				w.Header().Set(api.LevelHeader, strconv.Itoa(c.level))
 				fmt.Fprintf(w, `{"Same": %t}`, c.isRemembered)
 			}))
 			defer server.Close()

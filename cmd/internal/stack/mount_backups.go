@@ -1,25 +1,16 @@
 package stack
 
 import (
-	"context"
-
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // labelMountBackups repeats a service's `x-backup: true` for its paths of the machine, where the service's own label
 // does not say that (state.OnlyEnablesOptions).
-func (plan *stackPlan) labelMountBackups(ctx context.Context, s *compose.Service) error {
+func labelMountBackups(s *compose.Service) {
 	labels := s.Spec.Labels
 	if !s.BacksUpAll || !state.OnlyEnablesOptions(labels) {
-		return nil
-	}
-
-	level, err := api.New(plan.node).Level(ctx)
-	if err != nil || !feature.InPlaceBackups.At(level) {
-		return err
+		return
 	}
 
 	for _, d := range state.DataOf(&s.Spec, nil) {
@@ -27,5 +18,4 @@ func (plan *stackPlan) labelMountBackups(ctx context.Context, s *compose.Service
 			labels[state.LabelMountBackup+d.Target] = "true"
 		}
 	}
-	return nil
 }

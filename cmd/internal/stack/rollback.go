@@ -125,14 +125,13 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	level, err := api.New(plan.node).Level(ctx)
-	if err != nil {
+	if err := checkLevel(ctx, plan.node); err != nil {
 		return err
 	}
 	plan.defaults = plan.restoredDefaults()
 	plan.safe = plan.defaults.Safe
 	plan.restoreServices(tasks)
-	plan.keepGuards(level)
+	plan.keepGuards()
 	if err := plan.orderServices(ctx); err != nil {
 		return err
 	}

@@ -48,12 +48,8 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		if err := plan.renewUnnamed(ctx, &s.Spec, old); err != nil {
 			return err
 		}
-		if err := plan.labelMountBackups(ctx, s); err != nil {
-			return err
-		}
-		if err := plan.labelMayFinish(ctx, s); err != nil {
-			return err
-		}
+		labelMountBackups(s)
+		labelMayFinish(s)
 		plan.addComposeKeys(s, old)
 		plan.labelBesidePaths(&s.Spec, old)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -51,7 +49,6 @@ func keepBackups(
 	}
 	s.Store, s.Key = string(file), how
 	outcome, err := setStore(ctx, node, s, passphrase)
-	defer warnOfNewKeys(p.Err, path, outcome, passphrase) // last, where it does not scroll away
 	switch {
 	case err != nil:
 		return err
@@ -91,27 +88,6 @@ func setStore(
 	return setBackups(ctx, node, s)
 }
 
-// warnOfNewKeys says so if a leader of 0.6 has accepted other keys than those that the user has put away. path is the
-// store's file.
-func warnOfNewKeys(w io.Writer, path string, outcome api.BackupOutcome, passphrase []byte) {
-	var what, back string
-	switch key, phrase := outcome.KeyChanged, backup.Rejects(outcome.Former, passphrase); {
-	case key && phrase:
-		what, back = "the key in "+path+" and the passphrase have", "key= line and passphrase"
-	case key:
-		what, back = "the key in "+path+" has", "key= line"
-	case phrase:
-		what, back = "the passphrase has", "passphrase"
-	default:
-		return
-	}
-	fmt.Fprintf(w, `
-WARNING: %s changed. The files that you have put away do not open new backups.
-  Put the new files away now, and keep the old ones: only they open the earlier backups.
-  To go back, run this command again with the old %s.
-`, what, back)
-}
-
 // switchCoverage includes volumes or images in the backups that are set up, or leaves them out.
 func switchCoverage(ctx context.Context, p *command.Program, node *client.Client, s api.BackupSetting) error {
 	outcome, err := setBackups(ctx, node, s)
@@ -121,18 +97,13 @@ func switchCoverage(ctx context.Context, p *command.Program, node *client.Client
 	return err
 }
 
-// setBackups also works on a swarm that is too old, which needs a backup before its upgrade. It fails if the leader has
-// ignored a part of the setting.
+// setBackups refuses a swarm that is too old, whose leader would ignore a part of the setting, or accept another key.
 func setBackups(ctx context.Context, node *client.Client, s api.BackupSetting) (api.BackupOutcome, error) {
-	outcome, err := api.New(node).KeepBackups(ctx, s)
-	switch {
-	case err != nil, outcome.Unchanged:
-	case pointer.Value(s.Volumes) && !outcome.Volumes:
-		err = fmt.Errorf("the backups have no volumes: %w", api.ErrOldSwarm)
-	case pointer.Value(s.Images) && !outcome.Images:
-		err = fmt.Errorf("the backups have no images: %w", api.ErrOldSwarm)
+	own := api.New(node)
+	if _, err := own.Level(ctx); err != nil {
+		return api.BackupOutcome{}, err
 	}
-	return outcome, err
+	return own.KeepBackups(ctx, s)
 }
 
 // printCoverage says what is backed up, and what a recovery would lack.

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/backup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // A backup replaces an existing file, but never a link (/dev/stdout is one), a directory or a device.
@@ -55,30 +57,6 @@ func TestLongKey(t *testing.T) {
 	}
 }
 
-func TestWarnOfNewPassphrase(t *testing.T) {
-	key, err := backup.NewKey([]byte("old secret"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	request, _ := key.Request()
-	for _, c := range []struct {
-		newKey           bool
-		passphrase, want string
-	}{
-		{false, "old secret", ""},
-		{false, "new secret", "WARNING: the passphrase has changed"},
-		{true, "new secret", "WARNING: the key in o.conf and the passphrase have changed"},
-	} {
-		var said strings.Builder
-		outcome := api.BackupOutcome{KeyChanged: c.newKey, Former: backup.Sample(request)}
-		warnOfNewKeys(&said, "o.conf", outcome, []byte(c.passphrase))
-		got := said.String()
-		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") || strings.Contains(got, "secret") {
-			t.Errorf("%+v: %q", c, got)
-		}
-	}
-}
-
 func TestAnotherPassphraseIsRefused(t *testing.T) {
 	key, err := backup.NewKey([]byte("old secret"))
 	if err != nil {
@@ -88,6 +66,8 @@ func TestAnotherPassphraseIsRefused(t *testing.T) {
 
 	changes := make(chan struct{}, 2)
 	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(api.LevelHeader, strconv.Itoa(state.Level))
+
 		var s api.BackupSetting
 		json.NewDecoder(r.Body).Decode(&s)
 		if r.Method == http.MethodPost && !s.CheckPassphrase {

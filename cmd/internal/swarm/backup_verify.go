@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -175,9 +174,6 @@ func printRehearsal(out io.Writer, r api.Rehearsal) {
 		}
 	}
 	table.Flush()
-	if len(r.Omitted) > 0 && len(r.Gaps) == 0 { // a leader of the last release gives no reasons
-		details = append(details, "Not in the backup: "+strings.Join(r.Omitted, ", "))
-	}
 	fmt.Fprintln(out)
 	for _, line := range details {
 		fmt.Fprintln(out, output.OneLine(line))

@@ -1,18 +1,14 @@
 package swarm
 
 import (
-	"context"
-	"errors"
 	"fmt"
 
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/state"
 )
 
 func takeOverCommand(p *command.Program) *cli.Command {
@@ -23,9 +19,6 @@ func takeOverCommand(p *command.Program) *cli.Command {
 			"swarm returns, it changes nothing in the\nstores, unless you run this there.",
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			outcome, err := api.New(node).TakeOver(c.Context)
-			if api.IsUnknownRoute(err) || errors.Is(err, api.ErrOldSwarm) {
-				err = removeRestoredLabel(c.Context, node)
-			}
 			if err != nil {
 				return err
 			}
@@ -39,15 +32,4 @@ func takeOverCommand(p *command.Program) *cli.Command {
 			return nil
 		}),
 	}
-}
-
-// removeRestoredLabel is the take-over in a swarm whose leader runs 0.6.
-func removeRestoredLabel(ctx context.Context, node *client.Client) error {
-	now, err := node.SwarmInspect(ctx)
-	if _, restored := now.Spec.Labels[state.LabelRestored]; err != nil || !restored {
-		return err
-	}
-
-	delete(now.Spec.Labels, state.LabelRestored)
-	return node.SwarmUpdate(ctx, now.Version, now.Spec, swarm.UpdateFlags{})
 }

@@ -32,7 +32,7 @@ type Plan struct {
 func IsLocal(node *client.Client) bool { return strings.HasPrefix(node.DaemonHost(), "unix://") }
 
 // NewPlan asks a node what it has of an archive, whose files have size bytes. Any failure only means that the archive
-// goes as it is: a node of 0.6 lacks the route, and the upload itself reports a node that cannot be reached.
+// goes as it is: the upload itself reports a node that cannot be reached.
 func NewPlan(ctx context.Context, node *client.Client, key delta.Key, size int64) Plan {
 	const maxFiles = delta.MaxSize / 2 // the rest is for headers
 	if IsLocal(node) || size > maxFiles {

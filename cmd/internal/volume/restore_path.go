@@ -15,7 +15,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 var errPathInPlace = errors.New("the swarm never overwrites a path of a machine: restore into another directory with " +
@@ -59,12 +58,8 @@ func (o *restoreOptions) intoDirectory(
 	ctx context.Context, p *command.Program, node *client.Client, from *chosen, set *state.VolumeSet,
 ) error {
 	own := api.New(node)
-	level, err := own.Level(ctx)
-	if err != nil {
+	if _, err := own.Level(ctx); err != nil {
 		return err
-	}
-	if !feature.InPlaceBackups.At(level) {
-		return feature.InPlaceBackups.RefusalOf("a restore into a directory")
 	}
 
 	dir, err := o.directory(from)

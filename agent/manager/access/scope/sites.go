@@ -97,10 +97,6 @@ func (c *Checker) whyNoCertificate(domain string) string {
 // or auth-url counts if it replaces theirs, and if their paths inherit it. The users of auth are in a secret that the
 // deployer may change anyway.
 func (c *Checker) sharedGuards(site sitespec.Site) string {
-	if !c.v.InheritsGuards() {
-		return ""
-	}
-
 	var allow sitespec.Lines
 	var authURL string
 	var hasAuth bool

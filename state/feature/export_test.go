@@ -1,0 +1,4 @@
+package feature
+
+// Table returns the rows of the table.
+func Table() []*Feature { return table }
