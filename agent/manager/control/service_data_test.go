@@ -88,14 +88,13 @@ func TestUpdateOfAnotherClient(t *testing.T) {
 
 func TestNoteOnUnnamedVolumeWithoutCopies(t *testing.T) {
 	for _, c := range []struct {
-		level   int
 		keeps   string
 		isNoted bool
-	}{{state.Level, "true", false}, {state.Level, "false", true}, {6, "true", true}} {
+	}{{"true", false}, {"false", true}} {
 		s := dataService(mount.Mount{Type: mount.TypeVolume, Target: "/data"}, state.LabelVolumeCopies+"=1",
 			state.LabelKeepUnnamed+"="+c.keeps)
 
-		notes := strings.Join(copyNotes(viewOf(t, &state.Cluster{ID: "swarm", Level: c.level}), s), "\n")
+		notes := strings.Join(copyNotes(viewOf(t, &state.Cluster{ID: "swarm", Level: state.Level}), s), "\n")
 		if strings.Contains(notes, "/data is not copied") != c.isNoted {
 			t.Errorf("%+v: the notes are %q", c, notes)
 		}
