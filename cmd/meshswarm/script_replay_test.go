@@ -35,9 +35,10 @@ var (
 	nameLine    = regexp.MustCompile(`(?m)^[\w.:@/-]*\w$`)
 	namePattern = regexp.MustCompile(`^\^[\w.:@/-]*\w\$$`)
 
-	// readRequest matches a recorded request that only reads, and readPattern a script's pattern for it.
+	// readRequest matches a recorded request that only reads, and readPattern a script's pattern for it. The
+	// route that looks up an image only reads, too, and scripts name it without its method.
 	readRequest = regexp.MustCompile(`(?m)^GET /.*\n(login of )?`)
-	readPattern = regexp.MustCompile(`^\^?GET /`)
+	readPattern = regexp.MustCompile(`^\^?GET /|^distribution/`)
 )
 
 // line carries out a line of the script.
