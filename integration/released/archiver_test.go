@@ -198,14 +198,22 @@ func (a *archiver) awaitEdition(t *testing.T, edition string) {
 	a.await(t, "from a task", "exec", "blog_app", "/small", "cat", "/site/contested")
 	a.await(t, "an upload", "exec", "blog_app", "/small", "cat", "/site/upload")
 	a.await(t, "in an unnamed volume", "exec", "blog_app", "/small", "cat", "/cache/note")
+
+	if _, err := os.Lstat(a.external.Path("archiver/blog/site/link")); err == nil { // since 0.7
+		linked := map[string]string{"first": "first page", "second": "an upload"}
+		a.await(t, linked[edition], "exec", "blog_app", "/small", "cat", "/site/link")
+	}
 }
 
 // testUnchangedDeploy: this program makes the same specs and seeds of the deployer's project as the release did, once
-// the conflict that the release has left is settled.
+// any conflict that the release has left is settled.
 func (a *archiver) testUnchangedDeploy(t *testing.T) {
 	file := a.external.Path("archiver/blog/compose.yaml")
-	a.ci.deployRefused(t, file, "blog", "both a task and your checkout have changed ./site/contested")
-	a.do(t, "cp", a.external.Path("archiver/blog/site/contested"), "blog_app:/site/contested")
+	const contested = "archiver/blog/site/contested"
+	if string(a.external.Read(t, contested)) == "second contested" { // since 0.7, no deploy leaves a conflict
+		a.ci.deployRefused(t, file, "blog", "both a task and your checkout have changed ./site/contested")
+		a.do(t, "cp", a.external.Path(contested), "blog_app:/site/contested")
+	}
 
 	a.ci.deployUnchanged(t, file, "blog")
 	a.testHistory(t)

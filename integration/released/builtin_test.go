@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -141,6 +142,9 @@ func (n *node) prints(t *testing.T, command, want string) {
 	}
 }
 
+// hidesHostname matches the tests of the releases that did not show the host name of a container's sandbox.
+var hidesHostname = regexp.MustCompile(`/0\.[2-6]/`)
+
 // testRecords: the engine says about its images, volumes and containers what the release has said.
 func (n *node) testRecords(t *testing.T) {
 	ctx, c := t.Context(), lab.Connect(t, n.host)
@@ -169,7 +173,7 @@ func (n *node) testRecords(t *testing.T) {
 		if name == "running" || name == "restarting" || strings.HasPrefix(name, "keeper.") { // these ran
 			whole.State, whole.NetworkSettings, whole.RestartCount = nil, nil, 0
 		}
-		if whole.HostConfig.NetworkMode.IsContainer() { // the releases did not show its sandbox's
+		if whole.HostConfig.NetworkMode.IsContainer() && hidesHostname.MatchString(t.Name()) {
 			whole.Config.Hostname = ""
 		}
 		// 0.2 did not name the file.

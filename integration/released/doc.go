@@ -10,6 +10,7 @@
 //	wiki.yaml   a stack with a hook, sent files, kept volumes and DNS records
 //	blog.yaml   a deployer's stack with seeded volumes
 //	cafe.yaml   a stack with a build, a device, an egress list, a rate and a range of ports
+//	inn.yaml    a stack with guards, certificates for tasks, and each kind of volume
 //
 // Recorded data is never made again, so these files change with each release. Git's history has the earlier ones.
 package released

@@ -8,6 +8,7 @@ a() { TZ=UTC on archiver "$@"; }
 ci() { "${meshswarm:?}" --host "$access" "$@"; }
 mkdir -p "$kept"/blog/{site,theme} "$dir/preview/many"
 cp integration/released/testdata/blog.yaml "$kept/blog/compose.yaml"
+echo -n "from the project" >"$kept/blog/site/contested"
 { echo "key=$(openssl rand -base64 32)" && sed '/^key=/d; s,swarm/one,swarm/three,' "$external/outside.conf"; } \
   >"$kept/outside.conf"
 
@@ -39,10 +40,13 @@ services:
     deploy: {update_config: {monitor: 100ms}}
 END
 
-# publish EDITION has the deployer deploy the blog, with this word in each of its files.
+# publish EDITION has the deployer deploy the blog, with this word in its page and its style. Its link leads to the
+# page only in the first edition.
 publish() {
-  local file
-  for file in site/page site/contested theme/style; do echo -n "$1 ${file#*/}" >"$kept/blog/$file"; done
+  local file target=upload
+  [ "$1" != first ] || target=page
+  ln -sfn $target "$kept/blog/site/link"
+  for file in site/page theme/style; do echo -n "$1 ${file#*/}" >"$kept/blog/$file"; done
   ci deploy --wait --wait-timeout 3m --quiet --compose-file "$kept/blog/compose.yaml" blog
 }
 # pg PROGRAM ARGUMENT… runs a program of PostgreSQL, which refuses to run as root.
@@ -74,13 +78,13 @@ init archiver
     --output "$access"
   wait_for 60 ci stack ls
 
-  # The history has a success, a failure that was undone, and a success with a conflict.
+  # The history has a success, a failure that was undone, and a success that has kept a task's changes.
   publish first
   ci exec blog_app /small write /site/contested "from a task"
   ci exec blog_app /small write /site/upload "an upload"
   ci exec blog_app /small write /cache/note "in an unnamed volume"
   HOOK_READS=/missing publish broken 2>/dev/null && die "a deploy with a failing hook succeeded"
-  publish second
+  HOOK_READS=/layer publish second
   a stack history --format '{{.Number}} {{.User}} {{.Outcome}} {{.Images}}' blog >"$kept/history"
 
   ci deploy --wait --quiet --compose-file "$dir/preview/compose.yaml" preview-1

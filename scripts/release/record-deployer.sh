@@ -52,7 +52,7 @@ init deployer
   p exec wiki_app /small write /cache/note "in an unnamed volume"
   HOOK_READS=/missing deploy broken 2>/dev/null && die "a deploy with a failing hook succeeded"
   p stack rollback --quiet wiki 1
-  deploy second
+  HOOK_READS=/etc/app.conf deploy second # a variable that had a value cannot simply be left out
   p stack history --format '{{.Number}} {{.User}} {{.Outcome}} {{.Images}}' wiki >"$external/history"
 
   # Snapshots on request: one stays, one is removed, and the newest is the one that a restored swarm continues from.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Records the last release in integration/testdata/released/VERSION: data directories as that version leaves them, with
 # what it reads from them itself. The tests of internal/testing/releaseddatatest open them. The nodes run on 127.0.0.60
-# to 127.0.0.69 for at least five minutes, because the first snapshot takes that long. Run no tests in the same network
+# to 127.0.0.70 for at least five minutes, because the first snapshot takes that long. Run no tests in the same network
 # namespace meanwhile: they start the recorded nodes of earlier releases, which would write to this run's bucket.
 #
 #     scripts/release/record.sh
@@ -34,7 +34,7 @@ probe=meshswarm-example/probe:1 tools=meshswarm-example/tools:1
 clean_up() {
   local names entry node
   # Only its node can end the containers of a built-in engine.
-  for entry in absent:63 builtin:64 holder:65 keeper:66 deployer:67 crashed:68 archiver:69; do
+  for entry in absent:63 builtin:64 holder:65 keeper:66 deployer:67 crashed:68 archiver:69 heir:70; do
     node=${entry%:*}
     [ -d "$nodes/$node" ] || continue
     process "$node" >/dev/null || up "$node" "127.0.0.${entry#*:}" || true
@@ -199,6 +199,8 @@ say "starting a swarm with a deployer, seeded volumes, kept logs, WAL and a back
 . scripts/release/record-archiver.sh
 say "starting a swarm with devices, egress lists, a large deploy and a backup of its images, and killing it"
 . scripts/release/record-crashed.sh
+say "recovering a swarm, and giving it guards, a sleeping stack, certificates for tasks and backups in place"
+. scripts/release/record-heir.sh
 
 say "waiting for a snapshot"
 snapshot() { ls "$nodes"/manager/raft/snapshots/*[0-9]/state.bin; }
@@ -259,7 +261,7 @@ pack worker
 pack locked "$key"
 pack builtin
 cat "$dir/builtin.jsonl" >>"$dir/out/builtin.node.jsonl"
-for node in holder keeper deployer archiver crashed; do
+for node in holder keeper deployer archiver crashed heir; do
   pack "$node"
   echo '{"Kind":"folder","Object":"'"$nodes/$node"'"}' >>"$dir/out/$node.node.jsonl"
 done

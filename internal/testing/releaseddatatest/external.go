@@ -44,6 +44,13 @@ import (
 //	outside.conf   a fourth store in the bucket, with images
 //	cafe/          the Compose project of the last deploy, in git; history is that of its stack
 //	preview.yaml   the Compose file of the confined deployer
+//
+// Since 0.7, the directory heir has what that node's swarm had:
+//
+//	outside.conf   a fifth store in the bucket, with two generations and a pack index; backup.key opens its backups
+//	inn/           the Compose project of the last deploy, with a secret's content from before its rotation
+//	desk.crt       the certificate that a task had; sites.pem is the swarm's authority
+//	requests       a site's refused requests, as the release printed them
 type External string
 
 // BucketAddr is the address of the S3 server in outside.conf.

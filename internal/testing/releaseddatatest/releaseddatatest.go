@@ -9,7 +9,8 @@
 // credential, and backups in a bucket. Since 0.5 there is archiver: a manager with a user who is limited to stacks, an
 // unfinished deploy, seeded volumes, kept logs, PostgreSQL's WAL, and a backup of its volumes. Since 0.6 there is
 // crashed: a manager that was killed, and so has entries in raft.tail. It has a device, an egress list, a deploy in
-// parts, a confined deployer, and a backup of its images.
+// parts, a confined deployer, and a backup of its images. Since 0.7 there is heir: the manager of a recovered swarm,
+// with a generation, guards, a sleeping stack, certificates for tasks, a rotated secret, and backups in place.
 package releaseddatatest
 
 import (

@@ -1,5 +1,5 @@
-// Command servers runs an ACME server, a DNS provider and a webhook receiver for scripts/release/record-holder.sh and
-// scripts/release/record-deployer.sh, until it is killed. It writes the provider's token to TOKEN-FILE.
+// Command servers runs an ACME server, a DNS provider and a webhook receiver for the parts of
+// scripts/release/record.sh, until it is killed. It writes the provider's token to TOKEN-FILE.
 //
 //	servers CERTIFICATE KEY TOKEN-FILE
 package main
@@ -15,13 +15,13 @@ import (
 	"os"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/integration/acmetest"
-	"github.com/meshswarm/meshswarm/integration/dnstest"
+	"github.com/meshswarm/meshswarm/agent/site/acmetest"
+	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 )
 
 const addr = "127.0.0.65"
 
-// noTest implements the methods that acmetest and dnstest call.
+// noTest implements the methods that acmetest and zonetest call.
 type noTest struct{ testing.TB }
 
 func (noTest) Helper()           {}
@@ -29,7 +29,7 @@ func (noTest) Cleanup(func())    {}
 func (noTest) Fatal(args ...any) { log.Fatal(args...) }
 
 func main() {
-	zones := dnstest.NewCloudflare(noTest{}, "example.org")
+	zones := zonetest.NewCloudflare(noTest{}, "example.org")
 	if err := os.WriteFile(os.Args[3], zones.Secret, 0o600); err != nil {
 		log.Fatal(err)
 	}
@@ -42,6 +42,7 @@ func main() {
 
 	ca := acmetest.New(noTest{}, acmetest.Options{HTTPPort: 18081, TLSPort: 18443, Zones: zones.Addr})
 	ca.Point("acme.example.org", addr)
+	ca.Point("mail.example.org", "127.0.0.70")
 	// The swarm stores the CA's address. A proxy gives it a fixed one, which no other test uses.
 	directory, err := url.Parse(ca.Directory)
 	if err != nil {

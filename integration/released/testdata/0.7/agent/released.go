@@ -6,18 +6,18 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/csi"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/agent/manager/access"
+	"github.com/meshswarm/meshswarm/agent/node/config"
+	"github.com/meshswarm/meshswarm/agent/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/volume/csi"
+	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
 // ReadReleased reads everything in a stopped node's folder but the state of the swarm. The result is by kind, as
-// integration/releaseddatatest has it.
+// internal/testing/releaseddatatest has it.
 func ReadReleased(dir string, unlock []byte) (map[string]any, *secrets.Sealer, error) {
 	id, err := secrets.LoadIdentity(filepath.Join(dir, datadir.Certs), unlock)
 	if err != nil {
@@ -39,7 +39,7 @@ func ReadReleased(dir string, unlock []byte) (map[string]any, *secrets.Sealer, e
 	if err != nil {
 		return nil, nil, err
 	}
-	record, err := task.ReadReleased(filepath.Join(dir, datadir.Tasks), seal)
+	record, err := worker.ReadReleased(filepath.Join(dir, datadir.Tasks), seal)
 	if err != nil {
 		return nil, nil, err
 	}
