@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -142,9 +141,6 @@ func (n *node) prints(t *testing.T, command, want string) {
 	}
 }
 
-// hidesHostname matches the tests of the releases that did not show the host name of a container's sandbox.
-var hidesHostname = regexp.MustCompile(`/0\.[2-6]/`)
-
 // testRecords: the engine says about its images, volumes and containers what the release has said.
 func (n *node) testRecords(t *testing.T) {
 	ctx, c := t.Context(), lab.Connect(t, n.host)
@@ -173,8 +169,9 @@ func (n *node) testRecords(t *testing.T) {
 		if name == "running" || name == "restarting" || strings.HasPrefix(name, "keeper.") { // these ran
 			whole.State, whole.NetworkSettings, whole.RestartCount = nil, nil, 0
 		}
-		if whole.HostConfig.NetworkMode.IsContainer() && hidesHostname.MatchString(t.Name()) {
+		if strings.HasPrefix(name, "keeper.") { // a task shows the host name of its sandbox, as long as that exists
 			whole.Config.Hostname = ""
+			n.dataDir.Omit("engine containers", name, "Config", "Hostname")
 		}
 		// 0.2 did not name the file.
 		if want := filepath.Join(whole.ID[:12], "etc", "resolv.conf"); !strings.HasSuffix(whole.ResolvConfPath, want) {

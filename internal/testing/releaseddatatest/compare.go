@@ -33,7 +33,17 @@ func (f *DataDir) Compare(t *testing.T, kind string, got any) {
 	}
 }
 
-// CompareState does the same for the swarm's state; find is state.View.ByIDPrefix. The objects themselves are compared,
+// Omit leaves a value out of what the released version read in one kind of the node's files. It is for a value that is
+// not stored. keys lead to it, and need not exist.
+func (f *DataDir) Omit(kind string, keys ...string) {
+	parent, _ := f.node[kind].(map[string]any)
+	for _, key := range keys[:len(keys)-1] {
+		parent, _ = parent[key].(map[string]any)
+	}
+	delete(parent, keys[len(keys)-1])
+}
+
+// CompareState is Compare for the swarm's state; find is state.View.ByIDPrefix. The objects themselves are compared,
 // because snapshots also preserve fields that a version does not know. Objects that the released version did not have
 // are errors, too.
 func CompareState[K ~string, O any](t *testing.T, f *DataDir, find func(kind K, prefix string, limit int) []O) {
