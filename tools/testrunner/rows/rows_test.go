@@ -205,7 +205,7 @@ func TestCheck(t *testing.T) {
 		{name: "two rows of one name", change: func(table []Row) { table[trixie].Name = "labs" },
 			want: []string{"the row labs exists twice"}},
 		{name: "two tests of one name",
-			files: map[string]string{"raftish/b_test.go": "package raftish\n//test:tags trixie\nfunc TestVote(t *T) {}"},
+			files: map[string]string{"raftish/b_test.go": "package b\n//test:tags trixie\nfunc TestVote(t *T) {}"},
 			want: []string{"the row units cannot tell raft/TestVote from raftish/TestVote: rename one",
 				"no row runs all of raftish/TestVote"}},
 	} {
