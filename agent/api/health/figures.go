@@ -20,8 +20,15 @@ const (
 	maxClients = 3
 )
 
-// refusalProblems finds the services that run, and yet refuse their clients.
-func refusalProblems(services []swarm.Service, traffic []api.Traffic) (found []Problem) {
+// refusalProblems finds the services that run, and yet refuse their clients. That is no warning while one of their
+// tasks is new: without a health check, it counts as running before its program listens, and clients wait for that.
+func refusalProblems(
+	services []swarm.Service, tasks map[string][]*swarm.Task, traffic []api.Traffic, now time.Time,
+) (found []Problem) {
+	isNew := func(t *swarm.Task) bool {
+		return t.Status.State == swarm.TaskStateRunning && now.Sub(t.Status.Timestamp) < slowAnswer
+	}
+
 	names := map[string]string{"": "its published ports"}
 	for _, s := range services {
 		names[s.ID] = s.Spec.Name
@@ -43,12 +50,17 @@ func refusalProblems(services []swarm.Service, traffic []api.Traffic) (found []P
 		if len(refused) > maxClients {
 			text += " and others"
 		}
-		found = append(found, Problem{
+		p := Problem{
 			Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name,
 			Text:    "refuses connections from " + text + ": check that it listens on the port that they use",
 			Command: "meshswarm service logs --tail 50 " + s.Spec.Name,
 			Code:    CodeRefusals,
-		})
+		}
+		if slices.ContainsFunc(tasks[s.ID], isNew) {
+			p.Severity = Info
+			p.Text = "refuses connections from " + text + ", but has a task that has only just started"
+		}
+		found = append(found, p)
 	}
 	return found
 }

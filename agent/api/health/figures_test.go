@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -84,6 +85,31 @@ func TestClientsRaiseNoAlarm(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// Clients that wait for their database in a loop are refused until it listens.
+func TestRefusalsOfANewTaskAreNoWarning(t *testing.T) {
+	for age, want := range map[time.Duration]string{
+		20 * time.Second: "info service db refuses connections from web, but has a task that has only just started",
+		2 * time.Minute:  "warning service db refuses connections from web: check that it listens",
+	} {
+		db := task(1, swarm.TaskStateRunning, 5, "")
+		db.Status.Timestamp = now.Add(-age)
+		all := Swarm{
+			Services: []swarm.Service{
+				{ID: "s", Spec: swarm.ServiceSpec{Name: "db"}}, {ID: "w", Spec: swarm.ServiceSpec{Name: "web"}},
+			},
+			Tasks: []swarm.Task{db},
+			Stats: api.Stats{Traffic: []api.Traffic{{From: "w", To: "s", Connections: 1, Refusals: 1}}},
+		}
+
+		_, public := Public(all, now)
+		for _, got := range [][]string{lines(all.Problems(now)), lines(public)} {
+			if len(got) != 1 || !strings.HasPrefix(got[0], want) {
+				t.Errorf("after %v the problems are %q, want %q", age, got, want)
+			}
 		}
 	}
 }

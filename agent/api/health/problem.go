@@ -111,7 +111,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, gapProblems(stats)...)
 	found = append(found, deployProblems(stats)...)
 	found = append(found, overlapProblems(stats)...)
-	found = append(found, refusalProblems(services, stats.Traffic)...)
+	found = append(found, refusalProblems(services, byService, stats.Traffic, now)...)
 	found = append(found, failingSiteProblems(services, stats.Sites, byService, brokenServices(found), now)...)
 	found = append(found, limitedProxyProblems(services, stats.Sites)...)
 	found = append(found, imageProblems(nodes, stats)...)
