@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/site/acmetest"
 	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
@@ -328,6 +329,7 @@ func (s *swarm) restored(t *testing.T) {
 	}
 	s.On(t, 1, "backup", "--passphrase-file", key, backup)
 	s.Control(t, "kill", "node1", "node2", "node3")
+	lab.ExpectProblem(t, health.CodeNodeDown, "node1") // the restored node has a new identity
 	s.await(t, shop, worker)
 
 	if err := os.RemoveAll(s.Data(1)); err != nil {
@@ -360,6 +362,7 @@ func (s *swarm) renewal(t *testing.T) {
 		s.awaitKeys(t, i, true)
 	}
 	s.ca = s.UseCA(t, acmetest.Options{Lifetime: 45 * time.Second})
+	lab.ExpectProblem(t, health.CodeCertificate) // the new CA cannot resolve the older names
 	s.ca.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasPrefix(r.URL.Path, acmetest.PathRenewalInfo) {
 			return false

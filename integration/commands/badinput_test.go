@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -54,13 +55,16 @@ func TestBadInput(t *testing.T) {
 		l.On(t, 1, "service", "create", "--detach", "--name", "noimage", "--restart-condition", "none",
 			"meshswarm-test/no-such-image:1")
 		l.PsShows(t, "noimage", "meshswarm-test/no-such-image:1")
+		lab.ExpectProblem(t, health.CodeTasksMissing, "noimage")
 	})
 	t.Run("failing program", func(t *testing.T) {
 		l.On(t, 1, "service", "create", "--detach", "--name", "failing", "--restart-condition", "none", images.Probe,
 			"/probe", "fail", "3")
 		l.PsShows(t, "failing", "non-zero exit (3)")
+		lab.ExpectProblem(t, health.CodeTasksMissing, "failing")
 	})
 	t.Run("impossible placement", func(t *testing.T) {
+		lab.ExpectProblem(t, health.CodeTasksMissing, "nowhere")
 		l.On(t, 1, "service", "create", "--detach", "--name", "nowhere", "--constraint", "node.hostname==mars",
 			images.Probe)
 		l.PsShows(t, "nowhere",
@@ -95,6 +99,7 @@ func TestBadInput(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.AwaitReplicas(t, time.Minute, "own", "1/1")
+		lab.ExpectProblem(t, health.CodeTaskFailed, "own")
 	})
 	t.Run("exhausted subnet", func(t *testing.T) {
 		l.On(t, 1, "network", "create", "--subnet", "10.99.0.0/29", "tiny")

@@ -15,6 +15,7 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/compattest"
@@ -81,6 +82,8 @@ type swarm struct {
 
 func newSwarm(t *testing.T, program string, files *txtar.Archive) *swarm {
 	s := &swarm{Lab: lab.NewOf(t, program, "", 2, 1), dir: t.TempDir()}
+	lab.ExpectProblem(t, health.CodeUpdate, "attached_app", "detached_app") // their pre_start hooks fail
+	lab.ExpectProblem(t, health.CodeDeployFailed)
 	s.Binary = program
 	s.TolerateRestarts(t) // or a starved node would count as down
 	s.On(t, 1, "swarm", "update", "--web-http-port", "18081", "--web-https-port", "18443")

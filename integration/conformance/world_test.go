@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -113,6 +114,8 @@ func (w *world) addSwarmPaths(t *testing.T) {
 	w.createService("near", entryNode, slices.Concat(publishFlags(meshNear, "ingress"),
 		publishFlags(meshIPv6, "ingress"), publishFlags(hostMode, "host"), siteFlags(siteNear)))
 	w.createService("far", remoteNode, slices.Concat(publishFlags(meshFar, "ingress"), siteFlags(siteFar)))
+	lab.ExpectProblem(t, health.CodeTaskTrouble, "near", "far") // their sites have a server only during a trial
+	lab.ExpectProblem(t, health.CodeSubnetOverlap)              // overlappingClient
 	w.createService("client", entryNode, nil)
 	near, far := w.awaitTask(t, "near", entryNode), w.awaitTask(t, "far", remoteNode)
 	client := w.awaitTask(t, "client", entryNode)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/load"
@@ -167,6 +168,7 @@ func (s shop) killTask(t *testing.T) {
 	victim := slices.Sorted(maps.Keys(s.awaitWeb(t, 1, nil)))[0]
 	stop := lab.StartLoad(t, port, "/name", 1, 2, 3)
 	t.Log(s.Run("-H", s.Socket(1), "exec", victim, "/web", "crash")) // the container may take the command with it
+	lab.ExpectProblem(t, health.CodeTaskFailed, "shop_web")
 	s.PsShows(t, "shop_web", "Failed")
 	dead := time.Now()
 	s.awaitWeb(t, 1, func(task, _ string) bool { return task == victim })

@@ -88,7 +88,10 @@ func prepareMachine(t *testing.T, l *lab.Lab, i int) {
 	if err := os.MkdirAll(filepath.Dir(l.Data(i)), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = l.Run("-H", l.Socket(i), "down") }) // it may not have started
+	t.Cleanup(func() {
+		lab.CheckStatus(t)
+		_, _ = l.Run("-H", l.Socket(i), "down") // it may not have started
+	})
 }
 
 // addMachine joins a node named "new" and i to the swarm of node 1.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/creack/pty"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -226,6 +227,10 @@ services:
 	expect(t, l, "", outcomesOf+"undone", 0, "2:failed:undone", "1:succeeded:current")
 	shows(t, l, "status", "stack history undone")
 	expect(t, l, "", "stack rollback --dry-run undone 2", 0, "warning: deploy 2 has failed")
+
+	lab.ExpectProblem(t, health.CodeDeployFailed)
+	lab.ExpectProblem(t, health.CodeUpdate, "undone_web")
+	lab.ExpectProblem(t, health.CodeTaskFailed, "undone_web")
 }
 
 // testFailsUnwatched: a service that fails for good fails its deploy, although no command waits.
@@ -239,4 +244,7 @@ services:
 	expect(t, l, file, deploy+"--detach unwatched", 0)
 	shows(t, l, outcomesOf+"unwatched", "2:failed")
 	shows(t, l, outcomesOf+"unwatched", "1:succeeded:current")
+
+	lab.ExpectProblem(t, health.CodeDeployFailed)
+	lab.ExpectProblem(t, health.CodeTasksMissing, "unwatched_once")
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -77,4 +78,6 @@ func TestLogsOutliveTasks(t *testing.T) {
 	l.Control(t, "kill", "node2")
 	expect(t, l, "", "node rm --force node2", 0)
 	lines("logs shop_eu", `warning: some logs may be missing: a node was removed\n`)
+
+	lab.ExpectProblem(t, health.CodeTasksMissing, "shop_web", "shop_eu_web") // their node is gone
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -29,6 +30,9 @@ func createProbed(t *testing.T, l *lab.Lab, name string) (host string) {
 // run checks that the version fails its update, and gets no request of a client.
 func (b brokenVersion) run(t *testing.T, l *lab.Lab) {
 	name := "broken-" + b.how
+	lab.ExpectProblem(t, health.CodeUpdate, name)
+	lab.ExpectProblem(t, health.CodeTaskFailed, name)
+
 	underLoad(t, l, createProbed(t, l, name), func() {
 		t.Log(expect(t, l, "", fmt.Sprintf("service update --quiet --label-add meshswarm.update.timeout=%s --env-add "+
 			"BROKEN=%s %s", b.timeout, b.how, name), 1, "update rolled back", b.cause))

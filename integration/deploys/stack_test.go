@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -143,6 +144,7 @@ func testREADME(t *testing.T, l *lab.Lab) {
 	expect(t, l, "", "build --quiet --tag postgres:17 integration/deploys/testdata/postgres", 0)
 	expect(t, l, "hunter2", "secret create db_password -", 0)
 	expect(t, l, file, deploy+"shop", 0, "Creating service shop_db", "shop_web is at https://shop.example.org")
+	lab.ExpectProblem(t, health.CodeCertificate, "shop.example.org") // the lab reaches no CA
 	expect(t, l, "", "service run shop_cleanup", 0, "DELETE 0")
 	expect(t, l, careless, deploy+"careless", 0, "Creating service careless_db", "Creating service careless_web")
 	expect(t, l, "", "service run careless_cleanup", 0, "DELETE 0")

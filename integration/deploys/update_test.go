@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -92,4 +93,7 @@ func testNeverListens(t *testing.T, l *lab.Lab) {
 		expect(t, l, "", "service update --quiet --label-add meshswarm.update.timeout=10s --env-add PORT=9000 deaf", 1,
 			"update rolled back", "it does not listen on port 8080, but on 9000")
 	})
+
+	lab.ExpectProblem(t, health.CodeUpdate, "deaf")
+	lab.ExpectProblem(t, health.CodeTaskFailed, "deaf")
 }

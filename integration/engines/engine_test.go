@@ -138,6 +138,8 @@ func TestEngineRestart(t *testing.T) {
 	if err := e.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
+
+	lab.ExpectNoSwarm(t) // both nodes have stopped
 }
 
 // testLongEngineStop stops the engine of node2 for longer than the node waits for it. Its tasks move to node1, and run

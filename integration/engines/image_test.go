@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -87,4 +88,6 @@ func TestImageCopies(t *testing.T) {
 	checkSecondCopy()
 	checkLogin()
 	testLongEngineStop(t, l, second)
+
+	lab.ExpectProblem(t, health.CodeTasksMissing, "none")
 }

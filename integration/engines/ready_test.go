@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -91,6 +92,8 @@ func TestReadyWithoutNamespaces(t *testing.T) {
 
 	n.takesNoTasks(n.start(filter), "may not use user namespaces.*--oci-runtime gvisor-landlock")
 	matches(t, n.say("doctor"), "-> "+change+"gvisor-landlock")
+
+	lab.ExpectProblem(t, health.CodeNodeUnusable)
 }
 
 // The native runtime has unpacked the images in a namespace, which the machine then stops allowing.
@@ -135,6 +138,7 @@ func TestReadyWithoutPtrace(t *testing.T) {
 	skiptest.NotInCI(t)
 	n := newRestricted(t, lab.NewAccountNode)
 	n.takesNoTasks(n.start(closed.Args(closed.Ptrace)), "ptrace is forbidden.*range of user IDs")
+	lab.ExpectProblem(t, health.CodeNodeUnusable)
 
 	out, _ := lab.Command(n.Under[0], nil, append(n.Under[1:], n.Binary, "doctor", "--data-dir", n.data()+"-root",
 		"--docker-host", "unix://"+n.data()+"-root/engine/engine.sock")...)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -18,6 +19,7 @@ var _ = add(fault{
 		return l.Socket(1)
 	},
 	cause: `typo .*0{64}: not on this node and cannot be pulled`, remedy: `meshswarm service rollback typo`,
+	codes: []health.Code{health.CodeUpdate, health.CodeTaskFailed},
 }, fault{
 	name: "a health check fails",
 	make: func(t *testing.T) string {
@@ -28,4 +30,5 @@ var _ = add(fault{
 		return l.Socket(1)
 	},
 	cause: `ill .*the health check exited with 1: no database`, remedy: `meshswarm service (logs|explain|ps) .*ill`,
+	codes: []health.Code{health.CodeTasksMissing, health.CodeTaskFailed},
 })

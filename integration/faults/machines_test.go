@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -17,6 +18,7 @@ import (
 var _ = add(fault{
 	name: "a reboot has taken the right to open port 80", make: loseLowPorts,
 	cause: `port 80/tcp is not served on node1: .*needs privileges`, remedy: `ip_unprivileged_port_start`,
+	codes: []health.Code{health.CodeTaskTrouble},
 }, fault{
 	name: "a lost node has the name of its successor",
 	make: func(t *testing.T) string {
@@ -27,12 +29,15 @@ var _ = add(fault{
 		return s.Nodes[0].Host
 	},
 	cause: `node1 is down`, remedy: `meshswarm node inspect --pretty [a-z0-9]{25}`,
+	codes: []health.Code{health.CodeNodeDown},
 }, fault{
 	name: "a manager was cloned", make: cloneManager,
 	cause: `node2 .* at 10.88.0.2, and a copy at 10.88.0.4`, remedy: `meshswarm leave --force`,
+	codes: []health.Code{health.CodeNodeCloned},
 }, fault{
 	name: "the only other node has no space for an image", make: fillSecondNode,
 	cause: `node1 has the only copy of image .*the copy to node2 failed`, remedy: `meshswarm image save`,
+	codes: []health.Code{health.CodeLoneImage},
 })
 
 // loseLowPorts restarts a node on a machine that has forgotten the setting which let it publish port 80.
@@ -102,7 +107,10 @@ func fillSecondNode(t *testing.T) string {
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=256m,mode=700"); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) }) // the removal of the node reports what is left
+	t.Cleanup(func() {
+		lab.CheckStatus(t)
+		_ = unix.Unmount(disk, unix.MNT_DETACH) // the removal of the node reports what is left
+	})
 	s.Swarm(1)
 	lab.ImportImage(t, s.Nodes[0].Host, images.Probe)
 	var free unix.Statfs_t

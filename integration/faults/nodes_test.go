@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -21,6 +22,7 @@ var _ = add(fault{
 		return l.Socket(1)
 	},
 	cause: `far runs 0 of 1 tasks: .*constraint`, remedy: `meshswarm service explain far`,
+	codes: []health.Code{health.CodeTasksMissing},
 }, fault{
 	name: "a task without restarts was stopped with its engine",
 	make: func(t *testing.T) string {
@@ -34,6 +36,7 @@ var _ = add(fault{
 		return l.Socket(1)
 	},
 	cause: `once runs 0 of 1 tasks: it was stopped with its machine`, remedy: `meshswarm service update --force once`,
+	codes: []health.Code{health.CodeTasksMissing},
 }, fault{
 	name: "a node does not serve a port",
 	make: func(t *testing.T) string {
@@ -48,9 +51,11 @@ var _ = add(fault{
 	},
 	cause:  `port 8171/tcp is not served on node2: address already in use`,
 	remedy: `meshswarm service ps --no-trunc web`,
+	codes:  []health.Code{health.CodeTaskTrouble},
 }, fault{
 	name: "a worker was cloned", ownLab: true, make: cloneWorker,
 	cause: `node2 .* at 127.0.0.2, and a copy at 127.0.0.81`, remedy: `meshswarm leave --force`,
+	codes: []health.Code{health.CodeNodeCloned},
 })
 
 // cloneWorker starts a copy of a worker's data with another address and engine. The original keeps its task.

@@ -3,6 +3,7 @@ package faults
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
@@ -15,6 +16,7 @@ var _ = add(fault{
 	},
 	cause:  `ingress \(10.88.0.0/24\) overlaps 10.88.0.0/24, to which node node1`,
 	remedy: `meshswarm network move-ingress`,
+	codes:  []health.Code{health.CodeSubnetOverlap},
 }, fault{
 	name: "a network has the machine's own network",
 	make: func(t *testing.T) string {
@@ -24,6 +26,7 @@ var _ = add(fault{
 		return s.Nodes[0].Host
 	},
 	cause: `office \(10.88.0.0/16\) overlaps 10.88.0.0/24`, remedy: `--network-add NEW --network-rm office`,
+	codes: []health.Code{health.CodeSubnetOverlap},
 }, fault{
 	name: "the machine has a route into the mesh",
 	make: func(t *testing.T) string {
@@ -33,4 +36,5 @@ var _ = add(fault{
 		return s.Nodes[0].Host
 	},
 	cause: `the mesh .* cannot reach a machine at 240.127.0.\d+`, remedy: `addresses outside of 240.127.0.0/16`,
+	codes: []health.Code{health.CodeSubnetOverlap},
 })

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
@@ -20,6 +21,8 @@ type fault struct {
 	make func(t *testing.T) (host string)
 	// cause and remedy are regular expressions. One problem must match both, with its text and its command.
 	cause, remedy string
+	// codes are those of that problem, and of any other that the fault causes.
+	codes []health.Code
 	// ownLab says that make starts a lab, which ends the shared one. Such rows come last.
 	ownLab bool
 }
@@ -48,6 +51,10 @@ func TestStatus(t *testing.T) {
 				skiptest.NotInCI(t)
 			}
 			cause, remedy := regexp.MustCompile(f.cause), regexp.MustCompile(f.remedy)
+			for _, code := range f.codes {
+				lab.ExpectProblem(t, code)
+			}
+
 			host := f.make(t)
 			lab.Eventually(t, time.Minute, "the cause and the remedy in status", func() error {
 				// A node that is in no working swarm says why, and fails.

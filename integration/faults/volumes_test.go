@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/state"
@@ -19,10 +20,14 @@ var _ = add(fault{
 		l.Deploy(t, "--name", "reader", "--constraint", "node.hostname==node2", "--mount", mount+",readonly",
 			"--label", state.LabelVolumeWait+"=0s", images.Probe)
 		l.On(t, 1, "service", "update", "--detach", "--label-rm", state.LabelVolumeWait, "reader")
-		t.Cleanup(func() { l.On(t, 1, "service", "rm", "db", "reader") })
+		t.Cleanup(func() {
+			lab.CheckStatus(t)
+			l.On(t, 1, "service", "rm", "db", "reader")
+		})
 		return l.Socket(1)
 	},
 	cause: `db uses volume \S+ on node1, but a duplicate volume .* on node2`, remedy: `volume export --node`,
+	codes: []health.Code{health.CodeVolumeDuplicate},
 }, fault{
 	name: "a removed node had the only volume", ownLab: true,
 	make: func(t *testing.T) string {
@@ -40,6 +45,7 @@ var _ = add(fault{
 		return l.Socket(1)
 	},
 	cause: `db runs 0 of 1 tasks: .*was on the removed node node2`, remedy: `meshswarm volume create --node`,
+	codes: []health.Code{health.CodeTasksMissing},
 })
 
 // ownVolume returns the name of a volume that is removed after the test, with the containers that use it.

@@ -118,7 +118,10 @@ func TestFirewalls(t *testing.T) {
 		awaitPath(s, coneA, coneB, "direct")
 	}
 
+	lab.CheckStatus(t)
+
 	s.Kill(openFollower)
+	lab.ExpectNoSwarm(t) // it was one of two managers
 	allAnswer("the relay is killed")
 	awaitPath(s, symmetricA, symmetricB, "node1")
 	awaitTasks(s, behindProxy, tasks)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -84,6 +85,9 @@ func TestRemoteAccess(t *testing.T) {
 	if out := laptop.Must(t, "meshswarm version"); strings.Contains(out, "node1") {
 		t.Errorf("the next command still tries the dead machine:\n%s", out)
 	}
+
+	lab.ExpectProblem(t, health.CodeNodeDown, "node1")
+	lab.ExpectProblem(t, health.CodeQuorumAtRisk)
 }
 
 // recipe returns the code blocks under a heading of the manual, and fails unless there are count of them.

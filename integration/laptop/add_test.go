@@ -200,6 +200,8 @@ func TestEmptiedMachine(t *testing.T) {
 	s.Laptop.Must(t, "meshswarm node add --release dist "+h.URL())
 	h.Must(t, ".local/bin/meshswarm uninstall --force --volumes; ! ls .local/bin/*")
 	refusal(t, s.Laptop, "meshswarm node add --release dist "+h.URL(), "run `meshswarm context use default` first")
+
+	lab.ExpectNoSwarm(t)
 }
 
 // BenchmarkNodeAdd measures the time from an empty account to a node that is Ready. The first one gets the release's

@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
@@ -41,4 +42,6 @@ func TestSharedHome(t *testing.T) {
 	if _, err := os.Stat(node1.Home + "/.local/bin/meshswarm"); err == nil {
 		t.Error("the binary has outlived the last node")
 	}
+
+	lab.ExpectNoSwarm(t)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -99,6 +100,7 @@ func TestDownUp(t *testing.T) {
 	}
 	l.On(t, 2, "leave")
 	if out := owned(); out != "" {
+		lab.ExpectProblem(t, health.CodeTasksMissing, "probe")
 		t.Errorf("containers of node2 after it left:\n%s", out)
 	}
 	lab.Eventually(t, time.Minute, "node2 removable", func() error {

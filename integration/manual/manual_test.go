@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
@@ -26,6 +27,7 @@ func TestTutorial(t *testing.T) {
 	r := reader{machines: prepareMachines(t, hosts), internet: newInternet(t, hosts)}
 	r.replace = r.internet.account
 	r.read(t, "docs/tutorial.md")
+	lab.ExpectProblem(t, health.CodeVolumeLeftover) // the fork of its failover
 }
 
 // copied has what a reader copies from an output into a later command, by its example on the pages.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -63,6 +64,14 @@ func TestDashboard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// The steps leave these for the page to show.
+	lab.ExpectProblem(t, health.CodeNodeDown)
+	lab.ExpectProblem(t, health.CodeQuorumAtRisk)
+	lab.ExpectProblem(t, health.CodeTasksMissing, "many", "shop_broken")
+	lab.ExpectProblem(t, health.CodeTaskFailed, "shop_broken")
+	lab.ExpectProblem(t, health.CodeSiteFails, "shop_broken")
+	lab.ExpectProblem(t, health.CodeRefusals, "shop_web")
 }
 
 // backupFiles starts an S3 server, and returns the paths of the two files that `backup --outside` needs.

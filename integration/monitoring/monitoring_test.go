@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -77,6 +78,10 @@ func TestMonitoring(t *testing.T) {
 		"label=com.docker.swarm.service.id="+strings.TrimSpace(
 			l.On(t, 1, "service", "inspect", "--format", "{{.ID}}", "cache")))))
 	awaitSeries(t, `ALERTS{alertname="MeshswarmTaskRestarted",alertstate="firing",service="cache"}`)
+
+	lab.ExpectProblem(t, health.CodeTaskFailed, "cache")
+	lab.ExpectProblem(t, health.CodeRefusals, "cache")
+	lab.ExpectProblem(t, health.CodeMetrics) // only one manager gets the port
 }
 
 // quickMonitoring copies the example, and returns its Compose file. The copy has short intervals, no volume, and the

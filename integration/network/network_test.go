@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -226,6 +227,7 @@ func TestNetwork(t *testing.T) {
 		if got := l.Probe(t, a, "tcp", canary.Addr().String()); got != "open" {
 			t.Errorf("to the machine, with an extra host: %s", got)
 		}
+		lab.ExpectProblem(t, health.CodeMachinePort, "c")
 		if got := l.Probe(t, c, "tcp", canary.Addr().String()); got != "refused" {
 			t.Errorf("to the machine, without an extra host: %s", got)
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -77,4 +78,6 @@ func TestEntryNode(t *testing.T) {
 	entry.Disturb()
 	entry.Do(t, "upgrade", "--to", next, "entry")
 	lab.AnswerOf(t, url)
+
+	lab.ExpectProblem(t, health.CodeNodeUnusable, "entry")
 }

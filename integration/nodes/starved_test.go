@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
@@ -40,4 +41,6 @@ func TestStarvedNode(t *testing.T) {
 	if got := l.Surprises(); len(got) > 0 {
 		t.Errorf("the lab reports %q, although the test killed the node", got)
 	}
+
+	lab.ExpectProblem(t, health.CodeNodeDown, "node2")
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -165,4 +166,6 @@ func TestSwarm(t *testing.T) {
 		t.Errorf("after the node has left, a container of `docker run` is running: %s", got)
 	}
 	do(1, "swarm", "join", "--token", worker, "127.0.0.74:2477")
+
+	lab.ExpectProblem(t, health.CodeNodeDown, "free1") // its first membership
 }

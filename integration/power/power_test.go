@@ -47,6 +47,8 @@ func TestCutLosesUnsyncedData(t *testing.T) {
 		}
 	}
 	t.Error("data that nobody has synced survives the cuts")
+
+	lab.ExpectNoSwarm(t) // it tests the disks
 }
 
 // TestPowerCuts takes swarms through all steps, with at most one cut in each, until it has made enough cuts.

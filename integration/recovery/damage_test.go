@@ -91,6 +91,7 @@ func TestRepairAsksFirst(t *testing.T) {
 	}
 	flipBit(t, l, damaged)
 	t.Cleanup(func() {
+		lab.CheckStatus(t)
 		if out, err := l.Run("-H", l.Socket(1), "down", "--force"); err != nil {
 			t.Errorf("end the repaired node: %v\n%s", err, out)
 		}

@@ -82,6 +82,7 @@ func TestDrills(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		lab.CheckStatus(t)
 		if out, err := l.Run("-H", l.Socket(1), "down"); err != nil {
 			t.Errorf("end the restored node: %v\n%s", err, out)
 		}

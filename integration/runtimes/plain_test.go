@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
@@ -66,6 +67,7 @@ func connectRunning(t *testing.T, n node) string {
 func askForGVisor(t *testing.T, n node) string {
 	name := newName()
 	n.Do(t, "service", "create", "--detach", "--name", name, "--label", "meshswarm.runtime=gvisor", named("probe"))
+	lab.ExpectProblem(t, health.CodeTasksMissing, name)
 	var task string
 	lab.Eventually(t, patience, "the scheduler's reason", func() error {
 		task = n.Do(t, "service", "ps", "--no-trunc", "--format", "{{.CurrentState}} {{.Error}}", name)

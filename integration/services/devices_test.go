@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -100,4 +101,6 @@ func TestMissingDevice(t *testing.T) {
 	l.On(t, 1, "service", "update", "--detach", "--label-add", "meshswarm.devices="+stick+":/dev/a", "hub_app")
 	says("and a new one cannot start", "status")
 	says(stick+" does not exist", "service", "explain", "hub_app")
+
+	lab.ExpectProblem(t, health.CodeTasksMissing, "hub_app")
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -23,6 +24,7 @@ func TestFailures(t *testing.T) {
 		stop := lab.StartLoad(t, 8080, "/", 1, 2, 3)
 		victim := l.TaskOn(t, "probe", "node2")
 		l.OnEngine(t, "kill", victim)
+		lab.ExpectProblem(t, health.CodeTaskFailed, "probe")
 		dead := time.Now()
 		lab.Eventually(t, time.Minute, "a replacement", func() error {
 			out := l.On(t, 1, "service", "ps", "probe", "--filter", "desired-state=running", "--no-trunc")

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -38,4 +39,6 @@ func TestWrongImage(t *testing.T) {
 	if strings.TrimSpace(limit) == "" {
 		t.Error("the task's log has no limit")
 	}
+
+	lab.ExpectProblem(t, health.CodeTaskFailed, "one")
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -90,6 +91,8 @@ jobs:
 
 	out, _ = l.Run("-H", l.Socket(1), "service", "run", "s_slow")
 	hasAll(t, out, "not finished within its time limit of 1s")
+
+	lab.ExpectProblem(t, health.CodeCronRun, "s_slow")
 }
 
 // TestFailingHookCostsNoRequest: the hook of an update takes a while and fails, under load. It gets none of the
@@ -157,4 +160,8 @@ func TestHooksInTheTask(t *testing.T) {
 	hasAll(t, out, "post_start failed: sh: exit code 5: no luck")
 	hasAll(t, l.On(t, 1, "service", "logs", "app"), "post_start pre_stop signal")
 	awaitOutput(t, l, "even though its pre_stop failed: sh: exit code 4: too bad", "status")
+
+	lab.ExpectProblem(t, health.CodeTasksMissing, "app")
+	lab.ExpectProblem(t, health.CodeUpdate, "app")
+	lab.ExpectProblem(t, health.CodePreStop, "app")
 }

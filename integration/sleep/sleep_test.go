@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -207,6 +208,10 @@ services:
 	if !strings.Contains(status, "error:") || !strings.Contains(status, "non-zero exit (3)") {
 		t.Errorf("status:\n%s", status)
 	}
+
+	lab.ExpectProblem(t, health.CodeTasksMissing, "once_web")
+	lab.ExpectProblem(t, health.CodeSiteFails, "once_web")
+	lab.ExpectProblem(t, health.CodeDeployFailed)
 }
 
 // PostgreSQL listens before it accepts clients. SIGQUIT makes that time long, because each start has to recover.
@@ -271,3 +276,23 @@ const postgres = `  db:
         [ -d /data/db ] || { initdb -N -A trust /data/db && echo 'host all all all trust' >>/data/db/pg_hba.conf; }
         exec postgres -D /data/db -h '*' -k /tmp -c shared_buffers=16MB
 `
+
+// TestStartWithInternalPort: a task waits for the ports of its predecessor, although it publishes none. The check of
+// `status` at the end finds no warning about that.
+func TestStartWithInternalPort(t *testing.T) {
+	skiptest.NotInCI(t)
+	s := newSwarm(t, 1, images.Shell)
+	s.deploy(t, "cache", composeFile(t, `
+services:
+  db:
+    image: meshswarm-example/shell:1
+    init: true
+    command: httpd -f -p 6379
+    healthcheck: {test: "nc 127.0.0.1 6379 </dev/null", interval: 1s}
+`))
+	s.AwaitReplicas(t, time.Minute, "cache_db", "1/1")
+
+	s.On(t, 1, "stack", "stop", "cache")
+	s.On(t, 1, "stack", "start", "cache")
+	s.AwaitReplicas(t, time.Minute, "cache_db", "1/1")
+}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
@@ -76,6 +77,13 @@ func loginToUnit(s swarm) {
 	s.writeFiles(40)
 	s.powerOff()
 	s.wantFiles("node1", 40)
+	s.expectServerOff()
+}
+
+// expectServerOff names the problems of a swarm whose server stays off, so that node1 has nowhere to send copies.
+func (s swarm) expectServerOff() {
+	lab.ExpectProblem(s, health.CodeNodeDown, "server")
+	lab.ExpectProblem(s, health.CodeVolumeCopy, "data")
 }
 
 // shutdownInLogin has systemd send SIGTERM and SIGHUP to the node and its task.
@@ -85,6 +93,7 @@ func shutdownInLogin(s swarm) {
 	s.wantUnit(inLogin)
 	s.powerOff()
 	s.wantFiles("node1", 20)
+	s.expectServerOff()
 }
 
 // shutdownAfterBootOn has the node in its unit, and its task still in the login, which systemd stops first.
@@ -96,6 +105,7 @@ func shutdownAfterBootOn(s swarm) {
 	s.wantUnit(inUnit)
 	s.powerOff()
 	s.wantFiles("node1", 20)
+	s.expectServerOff()
 }
 
 // shutdownInUnit has Debian's two minutes for a task that needs six seconds.
@@ -105,6 +115,7 @@ func shutdownInUnit(s swarm) {
 	s.startWriter(6)
 	s.powerOff()
 	s.wantFiles("node1", 20)
+	s.expectServerOff()
 }
 
 // hastyShutdown has Ubuntu's five seconds for a task that needs more. The volume waits for its machine.
@@ -117,6 +128,7 @@ func hastyShutdown(s swarm) {
 	s.await("meshswarm status", "lacks the last writes")
 	s.server.SwitchOn(s)
 	s.wantFiles("server", 20)
+	lab.ExpectProblem(s, health.CodeShutdown, "server")
 	s.wantUnit(inUnit)
 }
 
@@ -128,6 +140,7 @@ func shutdownUnderCron(s swarm) {
 	s.server.Root(s, "touch /run/hold-network")
 	s.server.BeginShutdown(s)
 	s.wantFiles("node1", 20)
+	s.expectServerOff()
 	s.server.Root(s, "rm /run/hold-network")
 	s.server.AwaitOff(s)
 }
@@ -144,6 +157,7 @@ func shutdownWithoutNetwork(s swarm) {
 	s.await("meshswarm status", "lacks the last writes")
 	s.server.SwitchOn(s)
 	s.wantFiles("server", 20)
+	lab.ExpectProblem(s, health.CodeShutdown, "server")
 }
 
 // cronToUnit runs `node add --sudo` for a node that cron has started.

@@ -49,6 +49,7 @@ func TestTrixieConformance(t *testing.T) {
 	for _, engine := range lab.TrixieEngines {
 		t.Run(engine.Name, func(t *testing.T) {
 			server := lab.NewHosts(t, 0).AddTrixieHost(t, "server", 100, engine)
+			lab.ExpectNoSwarm(t) // the suite checks and removes its own
 			server.Upload(t, suite, "engines.test")
 			server.Upload(t, lab.Binary(t), "bin/meshswarm")
 			server.Upload(t, shellImage(t), "bin/images/shell.tar")

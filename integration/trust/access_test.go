@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/manager/access"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
@@ -224,6 +225,7 @@ func checkAccessOutlives(t *testing.T, l *lab.Lab, file, removed string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		lab.CheckStatus(t)
 		if out, err := l.Run("-H", l.Socket(1), "down"); err != nil {
 			t.Errorf("end the restored node: %v\n%s", err, out)
 		}
@@ -231,4 +233,7 @@ func checkAccessOutlives(t *testing.T, l *lab.Lab, file, removed string) {
 	l.RunDocumented(t, 1, "Restore after all managers are lost", 0)
 	awaitAccess(t, l, file)
 	wantRemoved(t, l.Binary, "--host", removed)
+
+	lab.ExpectProblem(t, health.CodeTakeOver)
+	lab.ExpectProblem(t, health.CodeNodeDown)
 }

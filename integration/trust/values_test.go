@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
@@ -103,6 +104,14 @@ func TestNoValueLeaves(t *testing.T) {
 				t.Errorf("%s: %s (%s)", from, where, secret)
 			}
 		}
+	}
+
+	// Its stack fails in each way that could reveal a value.
+	for _, code := range []health.Code{
+		health.CodeTasksMissing, health.CodeTaskFailed, health.CodeUpdate, health.CodeDeployFailed, health.CodeCronRun,
+		health.CodePreStop, health.CodeSiteFails, health.CodeVolumeCopy,
+	} {
+		lab.ExpectProblem(t, code)
 	}
 }
 

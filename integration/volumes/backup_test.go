@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -47,7 +48,10 @@ func TestBackupOlderThanFailover(t *testing.T) {
 	if err := os.RemoveAll(l.Data(1)); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { l.On(t, 1, "down") })
+	t.Cleanup(func() {
+		lab.CheckStatus(t)
+		l.On(t, 1, "down")
+	})
 	l.RunDocumented(t, 1, "Restore after all managers are lost", 0)
 	shows("`meshswarm volume create --node node3 data` continues with that", "status")
 	if out, _ := l.Run("-H", l.Socket(1), "status"); strings.Contains(out, "volume rm") {
@@ -63,4 +67,9 @@ func TestBackupOlderThanFailover(t *testing.T) {
 	shows("data-fork-", "status")
 	shows("node2", "volume", "snapshots", "data")
 	shows("`meshswarm volume restore data` restores it from the last copy", "node", "rm", "--force", "node3")
+
+	lab.ExpectProblem(t, health.CodeNodeDown, "node1") // the lost manager
+	lab.ExpectProblem(t, health.CodeVolumeHolder, "data")
+	lab.ExpectProblem(t, health.CodeVolumeLeftover)
+	lab.ExpectProblem(t, health.CodeTasksMissing, "db", "web")
 }

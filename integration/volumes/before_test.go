@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -57,4 +58,6 @@ func TestCommandBeforeSnapshot(t *testing.T) {
 		}
 		return nil
 	})
+
+	lab.ExpectProblem(t, health.CodeVolumeCopy)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -96,4 +97,7 @@ func TestCopyWhileNoTaskRuns(t *testing.T) {
 	if tasks := l.On(t, 1, "stack", "ps", "shop"); strings.Contains(tasks, ".run") {
 		t.Errorf("a task of cp is left:\n%s", tasks)
 	}
+
+	lab.ExpectProblem(t, health.CodeTaskFailed) // the typo
+	lab.ExpectProblem(t, health.CodeDeployFailed)
 }

@@ -119,6 +119,7 @@ func (m *manual) deployShop(t *testing.T, version string) {
 // recoverShop follows the manual on two new machines.
 func (m *manual) recoverShop(t *testing.T) {
 	t.Cleanup(func() {
+		lab.CheckStatus(t)
 		for _, i := range []int{2, 1} {
 			_, _ = m.Run("-H", m.Socket(i), "down")
 		}

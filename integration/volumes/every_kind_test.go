@@ -141,7 +141,10 @@ func TestEveryKindOfData(t *testing.T) {
 	l.cutPower(t, 3)
 	l.cutPower(t, 1)
 	l.lose(t)
-	t.Cleanup(func() { _, _ = l.Run("-H", l.Socket(1), "down") })
+	t.Cleanup(func() {
+		lab.CheckStatus(t)
+		_, _ = l.Run("-H", l.Socket(1), "down")
+	})
 
 	l.RunDocumented(t, 1, lostSwarm, 0)
 	l.NodesAre(t, 1, "node1 Down ", "node3 Down ")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/state"
@@ -151,6 +152,7 @@ func TestFailover(t *testing.T) {
 		"--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",
 		"--label", state.LabelVolumePause+"=1m", "--label", fmt.Sprint(state.LabelVolumeFailover, "=", failoverWait),
 		images.Redis, "--appendonly", "yes", "--appendfsync", "always")
+	lab.ExpectProblem(t, health.CodeVolumeLeftover) // the forks of replaced holders
 	c.count(t, 1)
 	for _, step := range []struct {
 		name string

@@ -85,6 +85,7 @@ func TestManual(t *testing.T) {
 	m.LoadArchive(t, lab.EngineHost(t), images.Postgres)
 	m.RunCommands(t, 1, "meshswarm build -t postgres:17 image")
 	t.Cleanup(func() { // those that the pages have started
+		lab.CheckStatus(t)
 		for _, i := range []int{1, 3} {
 			_, _ = m.Run("-H", m.Socket(i), "down")
 		}

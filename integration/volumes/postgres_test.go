@@ -87,7 +87,10 @@ func TestOrdinaryPostgres(t *testing.T) {
 
 // up deploys ordinaryPostgres as a stack that ends with the test.
 func (l postgresLab) up(t *testing.T, stack, mounts, copies, services string) {
-	t.Cleanup(func() { _, _ = l.Run("-H", l.Socket(1), "stack", "rm", "--volumes", "--force", stack) })
+	t.Cleanup(func() {
+		lab.CheckStatus(t)
+		_, _ = l.Run("-H", l.Socket(1), "stack", "rm", "--volumes", "--force", stack)
+	})
 	l.deploy(t, "--wait "+stack, fmt.Sprintf(ordinaryPostgres, mounts, copies, services))
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -84,6 +85,7 @@ func TestVoting(t *testing.T) {
 	database := "label=com.docker.swarm.service.name=" + stack + "_db"
 	container := strings.TrimSpace(l.Docker(t, 1, "ps", "-q", "--filter", database))
 	l.Docker(t, 1, "kill", container)
+	lab.ExpectProblem(t, health.CodeTaskFailed, stack+"_db")
 	lab.Eventually(t, 2*time.Minute, "a new task of the database", func() error {
 		now := strings.TrimSpace(l.Docker(t, 1, "ps", "-q", "--filter", database))
 		if now == "" || now == container {

@@ -10,7 +10,8 @@
 // about Docker ask for it (DockerHost). A test finds its containers by the ID of its swarm (Lab.Containers), and gives
 // its volumes and images names that no other test uses.
 //
-// When a test ends, its lab reports each election and each node that went down, unless the test caused it.
+// When a test ends, its lab reports each election and each node that went down, unless the test caused it. It also
+// fails the test if `status` has a warning or an error that the test has not named (CheckStatus, ExpectProblem).
 //
 // The working directory of the tests is the root of the repository.
 package lab

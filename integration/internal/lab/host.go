@@ -143,7 +143,20 @@ func NewHosts(t testing.TB, n int) *Hosts {
 	}
 	must(t, "sh", nil, "-ec", prepareRelease, "sh", filepath.Join(s.Laptop.Home, "dist"), s.Binary,
 		"meshswarm-linux-"+runtime.GOARCH)
+
+	var nodes []statusCommand
+	for _, h := range s.Servers {
+		nodes = append(nodes, h.status)
+	}
+	watchStatus(t, nodes...)
 	return s
+}
+
+func (h *Host) status(ctx context.Context) ([]byte, error) {
+	if h.init == nil {
+		return nil, errOff
+	}
+	return h.Command(ctx, statusScript).Output()
 }
 
 // URL returns the ssh URL of ada's account on the host.

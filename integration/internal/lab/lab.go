@@ -55,7 +55,17 @@ func NewOf(t testing.TB, program, engine string, nodes, managers int, flags ...s
 	if err := l.up(program, managers, flags...); err != nil {
 		t.Fatal(err)
 	}
+	l.watchStatus(t)
 	return l
+}
+
+func (l *Lab) watchStatus(t testing.TB) {
+	t.Helper()
+	var hosts []string
+	for i := 1; i <= l.Nodes; i++ {
+		hosts = append(hosts, l.Socket(i))
+	}
+	WatchStatus(t, hosts...)
 }
 
 func (l *Lab) up(program string, managers int, flags ...string) (err error) {
@@ -146,7 +156,9 @@ func (l *Lab) On(t testing.TB, i int, args ...string) string {
 // Control runs a `lab` subcommand for this lab, which must succeed.
 func (l *Lab) Control(t testing.TB, args ...string) string {
 	t.Helper()
-	if args[0] == "down" { // it removes the logs
+	if args[0] == "down" { // it removes the swarm and its logs
+		CheckStatus(t)
+		ExpectNoSwarm(t)
 		l.watch.report(t)
 	}
 	return must(t, l.Binary, nil, append([]string{"lab", args[0], "--dir", l.Dir}, args[1:]...)...)

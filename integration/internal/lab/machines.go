@@ -71,9 +71,13 @@ func NewMachinesWithEngines(t testing.TB, n int) *Machines {
 	s.IP("-n", s.Tag+"-0", "link", "add", "switch", "type", "bridge")
 	s.IP("-n", s.Tag+"-0", "link", "set", "switch", "up")
 	s.IP("-n", s.Tag+"-0", "addr", "add", MachineAddr(254)+"/24", "dev", "switch")
+
+	var hosts []string
 	for i := 1; i <= n; i++ {
 		s.add(i)
+		hosts = append(hosts, s.Nodes[i-1].Host)
 	}
+	WatchStatus(t, hosts...)
 	return s
 }
 

@@ -21,6 +21,13 @@ import (
 // container, Eventually waits up to three times as long, and the summary of the run warns about it.
 func Eventually(t testing.TB, limit time.Duration, what string, check func() error) {
 	t.Helper()
+	if err := await(t, limit, what, check); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// await is like Eventually, but returns the failure.
+func await(t testing.TB, limit time.Duration, what string, check func() error) error {
 	began, extended := time.Now(), false
 	ended := t.Context().Done()
 	if t.Context().Err() != nil { // in a cleanup, which has to wait like any other caller
@@ -29,19 +36,19 @@ func Eventually(t testing.TB, limit time.Duration, what string, check func() err
 	for {
 		err := check()
 		if err == nil {
-			return
+			return nil
 		}
 		if time.Since(began) > limit && !extended && loadAverage() > 3*float64(runtime.NumCPU()) {
 			warn(t, fmt.Sprintf("the machine is overloaded, and this takes over %v: %s", limit, what))
 			limit, extended = 3*limit, true
 		}
 		if time.Since(began) > limit {
-			t.Fatalf("%s: not within %v: %v", what, limit, err)
+			return fmt.Errorf("%s: not within %v: %w", what, limit, err)
 		}
 		select {
 		case <-time.After(pause(t, time.Since(began))):
 		case <-ended:
-			t.Fatalf("%s: %v", what, err)
+			return fmt.Errorf("%s: %w", what, err)
 		}
 	}
 }

@@ -36,7 +36,11 @@ type Receiver struct {
 func NewReceiver(t testing.TB) *Receiver {
 	r := &Receiver{got: map[string][]Notification{}}
 	server := httptest.NewServer(http.HandlerFunc(r.serve))
-	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
+	t.Cleanup(func() {
+		CheckStatus(t)
+		server.CloseClientConnections()
+		server.Close()
+	})
 	r.url = server.URL + "/" + WebhookToken + "/"
 	return r
 }

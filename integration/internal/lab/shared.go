@@ -41,6 +41,7 @@ func Shared(t *testing.T) *Lab {
 			l.empty(t)
 		}
 	})
+	l.watchStatus(t)
 	return l
 }
 

@@ -52,6 +52,7 @@ func NewSoleNode(t testing.TB, l *Lab) *SoleNode {
 			t.Error(err)
 		}
 	})
+	WatchStatus(t, n.Host)
 	return n
 }
 

@@ -79,7 +79,15 @@ func (s *Hosts) newSystemdHost(t testing.TB, name string, number int, usr string
 
 	must(t, "sh", nil, "-ec", prepareDisk, "sh", s.Laptop.disk, root, name, h.Addr, "127.0.0.1 localhost "+name)
 	s.Laptop.AppendToEtc(t, "hosts", h.Addr+" "+name+"\n")
+	watchStatus(t, h.status)
 	return h
+}
+
+func (h *SystemdHost) status(ctx context.Context) ([]byte, error) {
+	if h.init == nil || h.IsOff() {
+		return nil, errOff
+	}
+	return h.Command(ctx, statusScript).Output()
 }
 
 // install completes the host's disk with prepareSystemdDisk and a script that adds a distribution's settings. The
