@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 )
@@ -42,6 +43,8 @@ func TestReleasedArchiver(t *testing.T) {
 	needEngine(t)
 	releaseddatatest.EachSelected(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
 		a := newArchiver(t, f)
+		lab.ExpectProblem(t, health.CodeBackupGap) // its backup has no images
+		lab.ExpectProblem(t, health.CodeSiteAuth, "idle.internal")
 		a.node = start(t, f)
 		t.Run("kept logs", a.testKeptLogs)
 		t.Run("WAL", func(t *testing.T) { a.checkFirstRow(t) })
@@ -65,6 +68,10 @@ func TestReleasedVolumeBackup(t *testing.T) {
 	releaseddatatest.EachSelected(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
 		f.NeedValidCertificate(t)
 		a := newArchiver(t, f)
+		lab.ExpectProblem(t, health.CodeBackupGap) // its backup has no images
+		lab.ExpectProblem(t, health.CodeSiteAuth, "idle.internal")
+		lab.ExpectProblem(t, health.CodeTaskFailed, "blog_front") // until its image is loaded
+		lab.ExpectProblem(t, health.CodeTasksMissing, "pending_gate")
 		a.node = replaceMachine(t, f, a.external, "archiver/outside.conf", "archiver", archiverAddr)
 		a.do(t, "image", "load", "--input", a.external.Path("small.tar"))
 		a.do(t, "image", "share", "released/small:1")

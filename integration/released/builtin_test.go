@@ -83,6 +83,7 @@ func up(t *testing.T, f *releaseddatatest.DataDir, flags ...string) *node {
 			t.Error(err)
 		}
 	})
+	lab.WatchStatus(t, n.host)
 	return n
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -50,6 +51,8 @@ func TestReleasedCrash(t *testing.T) {
 	needEngine(t)
 	releaseddatatest.EachSelected(t, "crashed", func(t *testing.T, f *releaseddatatest.DataDir) {
 		c := newCrashed(t, f)
+		lab.ExpectProblem(t, health.CodeNodeDown, "absent")
+		lab.ExpectProblem(t, health.CodeSiteAuth, "cafe.internal")
 		c.node = start(t, f)
 		t.Run("tail", func(t *testing.T) { c.await(t, "only in the tail", "config", "inspect", "--pretty", "last") })
 		t.Run("history", c.testHistory)
@@ -72,6 +75,8 @@ func TestReleasedImageBackup(t *testing.T) {
 	releaseddatatest.EachSelected(t, "crashed", func(t *testing.T, f *releaseddatatest.DataDir) {
 		f.NeedValidCertificate(t)
 		c := newCrashed(t, f)
+		lab.ExpectProblem(t, health.CodeNodeDown, "absent")
+		lab.ExpectProblem(t, health.CodeSiteAuth, "cafe.internal")
 		c.node = replaceMachine(t, f, c.external, "crashed/outside.conf", "crashed", crashedAddr)
 		c.do(t, "node", "update", "--label-add", "previews=true", "restored")
 		c.do(t, "volume", "restore", "--all")

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/site/dnszone/zonetest"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
@@ -68,6 +69,10 @@ func TestReleasedDeployer(t *testing.T) {
 	releaseddatatest.EachSelected(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
 		d := newDeployer(t, f)
 		backups := d.backups(t)
+		lab.ExpectProblem(t, health.CodeBackupGap)
+		lab.ExpectProblem(t, health.CodeCertificate, "lost.example.net")
+		lab.ExpectProblem(t, health.CodeUpdate, "undone")
+		lab.ExpectProblem(t, health.CodeVolumeCopy, "former")
 		d.node = start(t, f)
 		t.Run("history", d.testHistory)
 		t.Run("sent files", func(t *testing.T) { d.awaitEdition(t, "second") })
@@ -94,6 +99,13 @@ func TestReleasedBackup(t *testing.T) {
 	releaseddatatest.EachSelected(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
 		f.NeedValidCertificate(t)
 		d := newDeployer(t, f)
+		lab.ExpectProblem(t, health.CodeBackupGap)
+		lab.ExpectProblem(t, health.CodeCertificate, "lost.example.net")
+		lab.ExpectProblem(t, health.CodeDNSRecord, "app.example.org")
+		lab.ExpectProblem(t, health.CodeUpdate, "undone")
+		lab.ExpectProblem(t, health.CodeTaskFailed, "undone")   // until its image is loaded
+		lab.ExpectProblem(t, health.CodeVolumeHolder, "former") // it is not restored
+		lab.ExpectProblem(t, health.CodeTasksMissing, "former")
 		d.node = replaceMachine(t, f, d.external, "project/outside.conf", "deployer", deployerAddr)
 		d.do(t, "image", "load", "--input", d.external.Path("small.tar"))
 		d.testHistory(t)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 	"github.com/meshswarm/meshswarm/state"
@@ -53,6 +54,10 @@ func TestReleasedHeir(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		lab.ExpectProblem(t, health.CodeBackupGap)
+		lab.ExpectProblem(t, health.CodeSiteAuth, "idle.internal")
+		lab.ExpectProblem(t, health.CodeMachinePort, "inn_desk")
+		lab.ExpectProblem(t, health.CodeTasksMissing, "annex_gallery", "annex_till", "guest-2_gate")
 		h.node = start(t, f)
 		t.Run("logs", h.testLogs)
 		t.Run("volumes", h.testVolumes)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/engine/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
@@ -43,6 +44,9 @@ func TestReleasedHolder(t *testing.T) {
 		serve(t, "127.0.0.65:18090", http.HandlerFunc(h.receive))
 		// Cache mounts belong to a range of user IDs, and the names of layers show the recorded range.
 		ours, _ := filepath.Glob(filepath.Join(f.Dir, "engine", "images", "layers", "*."+userns.Available().Key()))
+		lab.ExpectProblem(t, health.CodeNodeDown) // the keeper
+		lab.ExpectProblem(t, health.CodeVolumeCopy)
+		lab.ExpectProblem(t, health.CodeSiteAuth, "wiki.internal")
 		h.node = start(t, f)
 		t.Run("build cache", func(t *testing.T) { h.testBuildCache(t, len(ours) > 0) })
 		t.Run("sites", h.testSites)

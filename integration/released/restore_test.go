@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/releaseddatatest"
 )
@@ -33,5 +34,10 @@ func replaceMachine(
 		"--data-path-port", "14789", "--publish-addr", addr)
 	n.await(t, lost+" Down", "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
 	n.do(t, "node", "rm", "--force", lost)
+
+	// It does not take over, so it only reads the bucket.
+	lab.ExpectProblem(t, health.CodeTakeOver)
+	lab.ExpectProblem(t, health.CodeBackup)
+	lab.ExpectProblem(t, health.CodeVolumeCopy)
 	return n
 }
