@@ -114,7 +114,7 @@ func (n *node) await(t *testing.T, want string, args ...string) {
 	lab.Eventually(t, time.Minute, fmt.Sprintf("%q from %q", want, args), func() error {
 		out, err := lab.Command(n.program, []string{"MESHSWARM_HOST=" + n.host}, args...)
 		if err != nil || !strings.Contains(out, want) {
-			return fmt.Errorf("%.300q: %w", out, lab.ErrOr(err))
+			return fmt.Errorf("%w:\n%.3000s", lab.ErrOr(err), out)
 		}
 		return nil
 	})

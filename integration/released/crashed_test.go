@@ -52,7 +52,6 @@ func TestReleasedCrash(t *testing.T) {
 	releaseddatatest.EachSelected(t, "crashed", func(t *testing.T, f *releaseddatatest.DataDir) {
 		c := newCrashed(t, f)
 		lab.ExpectProblem(t, health.CodeNodeDown, "absent")
-		lab.ExpectProblem(t, health.CodeSiteAuth, "cafe.internal")
 		c.node = start(t, f)
 		t.Run("tail", func(t *testing.T) { c.await(t, "only in the tail", "config", "inspect", "--pretty", "last") })
 		t.Run("history", c.testHistory)
@@ -230,9 +229,26 @@ func (c *crashed) testUnchangedDeploy(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.deployUnchanged(t, file, "cafe")
-	c.testHistory(t)
+	if releaseddatatest.Objects[state.Cluster](t, c.dataDir, "cluster")[0].PredatesInheritedGuards() {
+		c.deployOpenSite(t, file)
+	} else {
+		c.deployUnchanged(t, file, "cafe")
+		c.testHistory(t)
+	}
 	c.testTask(t)
+}
+
+// deployOpenSite follows the changelog's step for a private domain that has been open: `public` keeps it so, and
+// replaces no task.
+func (c *crashed) deployOpenSite(t *testing.T, file string) {
+	const site = "cafe.internal:8080,rate=2/h"
+	c.deployRefused(t, file, "cafe", site+",public")
+
+	text := strings.Replace(string(c.external.Read(t, "crashed/cafe/compose.yaml")), site, site+",public", 1)
+	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	c.deployUnchanged(t, file, "cafe")
 }
 
 // testLargeDeploy: the leader finishes the deploy, and the large service has all that its parts had.

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -55,6 +56,7 @@ func TestReleasedHeir(t *testing.T) {
 		}
 
 		lab.ExpectProblem(t, health.CodeBackupGap)
+		lab.ExpectProblem(t, health.CodeVolumeCopy) // the path of annex_gallery is gone
 		lab.ExpectProblem(t, health.CodeSiteAuth, "idle.internal")
 		lab.ExpectProblem(t, health.CodeMachinePort, "inn_desk")
 		lab.ExpectProblem(t, health.CodeTasksMissing, "annex_gallery", "annex_till", "guest-2_gate")
@@ -279,8 +281,13 @@ func (h *heir) testInPlace(t *testing.T) {
 		}
 	}
 
-	// The path is gone with the machine that has recorded it.
-	h.await(t, "meshswarm volume restore "+path, "service", "ps", "--no-trunc", "annex_gallery")
+	// The path is gone with the machine that has recorded it. The scheduler or the node notices that first, and makes
+	// the task wait.
+	h.await(t, path, "service", "ps", "--no-trunc", "--filter", "desired-state=running", "--format", "{{.Error}}",
+		"annex_gallery")
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("an empty %s has replaced the data: %v", path, err)
+	}
 
 	before := h.indexReads.Load()
 	restored := filepath.Join(t.TempDir(), "media")
