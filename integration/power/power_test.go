@@ -32,6 +32,7 @@ func fileSystem() string { return cmp.Or(os.Getenv("MESHSWARM_TEST_FS"), "ext4")
 
 // TestCutLosesUnsyncedData is the control: without this loss, TestPowerCuts would show nothing.
 func TestCutLosesUnsyncedData(t *testing.T) {
+	lab.ExpectNoSwarm(t) // it tests the disks
 	h := lab.NewHosts(t, 1).Servers[0]
 	h.UseDrive(t, fileSystem())
 	for attempt := range 5 { // any program on the machine can have all file systems synced
@@ -47,8 +48,6 @@ func TestCutLosesUnsyncedData(t *testing.T) {
 		}
 	}
 	t.Error("data that nobody has synced survives the cuts")
-
-	lab.ExpectNoSwarm(t) // it tests the disks
 }
 
 // TestPowerCuts takes swarms through all steps, with at most one cut in each, until it has made enough cuts.

@@ -39,7 +39,7 @@ type Turn int
 const (
 	// Next begins when the rows above have ended.
 	Next Turn = iota
-	// Beside begins together with the row above. It is for rows that leave the processors idle.
+	// Beside begins together with the row above. It is for rows that alone would leave a processor idle.
 	Beside
 	// Exclusive is like Next, and runs one package at a time, with no row Beside it. Only such a row has the tests that
 	// are tagged Alone.

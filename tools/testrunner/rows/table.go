@@ -14,7 +14,10 @@ var Table = []Row{
 	{Name: "skipped", CI: true, SkippedBy: "newcomer", Tests: Tests{AtOnce: 3}},
 	{Name: "simulation", CI: true, Turn: Beside,
 		Tests: Tests{Packages: labs("sim"), Args: words("-args -agents 60 -tasks 1000")}},
-	{Name: "containers", CI: true, Tests: Tests{Packages: words("engine agent/worker/executor tools/dist")}},
+	{Name: "containers", CI: true, Turn: Beside,
+		Tests: Tests{Packages: words("engine agent/worker/executor tools/dist")}},
+	{Name: "race", CI: true, Turn: Beside, Setting: raced,
+		Tests: Tests{Packages: words("netstack/... mesh/... raft/... agent/rpc/..."), Short: true}},
 
 	// CI: a lab for each feature, on the built-in engine unless the engine is its subject.
 	{Name: "load", CI: true, Turn: Exclusive, Setting: onBuiltin,
@@ -24,8 +27,6 @@ var Table = []Row{
 	{Name: "projects", CI: true, Setting: onBuiltin, Tests: Tests{Packages: labs("projects systemd")}},
 	{Name: "podman-joins", CI: true, Turn: Beside, Setting: ordinary(Docker),
 		Tests: Tests{Packages: labs("engines"), Tagged: Mixed}},
-	{Name: "race", CI: true, Setting: raced,
-		Tests: Tests{Packages: words("netstack/... mesh/... raft/... agent/rpc/..."), Short: true, AtOnce: 3}},
 	{Name: "labs-1", CI: true, Setting: onBuiltin, Tests: Tests{AtOnce: 5, Packages: labs(
 		"volumes released firewalls runtimes traffic trust certificates faults upgrade recovery power clients guards",
 		"attacks deploys")}},
