@@ -99,8 +99,8 @@ func TestDownUp(t *testing.T) {
 		t.Error("node2 has nothing in the engine: the test cannot check whether leave removes it")
 	}
 	l.On(t, 2, "leave")
+	lab.ExpectProblem(t, health.CodeTasksMissing, "probe")
 	if out := owned(); out != "" {
-		lab.ExpectProblem(t, health.CodeTasksMissing, "probe")
 		t.Errorf("containers of node2 after it left:\n%s", out)
 	}
 	lab.Eventually(t, time.Minute, "node2 removable", func() error {

@@ -71,6 +71,11 @@ export async function checkOutcomes(page, visit, run, image) {
   await press('Dismiss', failure);
   await failure.waitFor({ state: 'detached' });
   await run('service', 'rm', 'picky');
+
+  // Its row must not vanish under the next click.
+  await visit('Services');
+  await main.getByRole('link', { name: 'shop_web', exact: true }).first().waitFor();
+  await main.getByRole('link', { name: 'picky', exact: true }).waitFor({ state: 'detached' });
 }
 
 /**
