@@ -8,6 +8,11 @@ cd "$(dirname "$0")/../.."
 [ $# != 0 ] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 
 commit=$(git rev-parse --short=9 HEAD) || { echo "test: these tests need a clone with its history" >&2 && exit 1; }
+
+# Some rows need the whole machine, and the end of one run would stop the Docker of another.
+exec 9>>"${TMPDIR:-/tmp}/meshswarm-rows-$UID.lock"
+flock --nonblock 9 || { echo "test: another run is using this machine: wait for its end" >&2 && exit 1; }
+
 echo "test: testing the commit $commit"
 [ -z "$(git --no-optional-locks status --porcelain)" ] || echo "test: your uncommitted changes are left out"
 
@@ -33,4 +38,4 @@ ln -s "$results" "$checkout/bin/test"
 
 cd "$checkout"
 go build -o bin/runner ./tools/testrunner
-bin/runner guard bin/runner run "$results" "$@" # the guard ends all processes that are left
+bin/runner guard bin/runner run "$results" "$@" 9>&- # the guard ends all processes that are left

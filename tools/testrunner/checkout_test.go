@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
-// TestRowsRunInAFreshCheckout runs scripts/test/rows.sh with a runner that edits the working tree, and then shows what
-// it sees.
+// TestRowsRunInAFreshCheckout runs scripts/test/rows.sh with a runner that edits the working tree, shows what it sees,
+// and tries to begin a second run.
 func TestRowsRunInAFreshCheckout(t *testing.T) {
 	skiptest.Program(t, "git", "git")
 	source, err := os.Getwd()
@@ -23,7 +23,7 @@ func TestRowsRunInAFreshCheckout(t *testing.T) {
 		cp "$SOURCE/../../scripts/test/rows.sh" tree/scripts/test
 		printf '#!/bin/sh\ncp "$HOME/tools/runner" "$3"\n' >tools/go
 		printf '%s\n' '#!/bin/sh' 'echo meanwhile >"$HOME/tree/file"' 'echo "sees $(cat file) $(ls | xargs), gets $5"' \
-			'touch bin/test/result bin/images/download' 'exit 3' >tools/runner
+			'touch bin/test/result bin/images/download' '"$HOME/tree/scripts/test/rows.sh" second' 'exit 3' >tools/runner
 		chmod +x tools/*
 
 		cd tree
@@ -37,7 +37,7 @@ func TestRowsRunInAFreshCheckout(t *testing.T) {
 
 		scripts/test/rows.sh labs || echo "ends with $?"
 		ls "bin/test/$(git rev-parse --short=9 HEAD)" bin/images
-		echo "leaves [$(ls ../tmp)]"`
+		echo "leaves [$(ls ../tmp | grep -v lock)]"`
 	cmd := exec.Command("bash", "-ec", script)
 	cmd.Dir = t.TempDir()
 	cmd.Env = []string{
@@ -51,7 +51,7 @@ func TestRowsRunInAFreshCheckout(t *testing.T) {
 
 	for _, want := range []string{
 		"uncommitted changes are left out", "sees committed bin file scripts, gets labs", "ends with 3", "result",
-		"download", "leaves []",
+		"download", "another run is using this machine", "leaves []",
 	} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("no %q in:\n%s", want, out)
