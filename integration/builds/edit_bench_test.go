@@ -117,6 +117,7 @@ func startDockerd(b testing.TB, m *lab.Machines, i int) string {
 		"--containerd-namespace", filepath.Base(dir))
 	check(b, cmd.Start())
 	b.Cleanup(func() {
+		lab.CheckStatus(b)
 		m.Kill(i) // the node is removed while its engine answers
 		check(b, agent.Purge(context.Background(), filepath.Join(m.Nodes[i-1].Dir, "d"), host))
 		check(b, cmd.Process.Signal(syscall.SIGTERM))

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/filters"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -159,4 +160,7 @@ func (b broker) loseHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Control(t, "kill", fmt.Sprint("node", node))
+	lab.ExpectProblem(t, health.CodeNodeDown, fmt.Sprint("node", node))
+	lab.ExpectProblem(t, health.CodeVolumeCopy)
+	lab.ExpectProblem(t, health.CodeVolumeFailover)
 }
