@@ -87,7 +87,7 @@ func checkOwnSwarm(ctx context.Context, cfg config.Config, unlockKey []byte) err
 		return err
 	}
 	if err := checkSwarm(ctx, identity, proxy, managers); err != nil {
-		return fmt.Errorf("%w. This node's data is unchanged", err)
+		return fmt.Errorf("%w. This node's data is unchanged, so its previous version can run it again", err)
 	}
 	return nil
 }

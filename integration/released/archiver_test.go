@@ -44,7 +44,7 @@ func TestReleasedArchiver(t *testing.T) {
 	releaseddatatest.EachSelected(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
 		a := newArchiver(t, f)
 		lab.ExpectProblem(t, health.CodeBackupGap) // its backup has no images
-		lab.ExpectProblem(t, health.CodeSiteAuth, "idle.internal")
+		lab.ExpectProblem(t, health.CodeSiteOpen, "idle.internal")
 		a.node = start(t, f)
 		t.Run("kept logs", a.testKeptLogs)
 		t.Run("WAL", func(t *testing.T) { a.checkFirstRow(t) })
@@ -69,7 +69,7 @@ func TestReleasedVolumeBackup(t *testing.T) {
 		f.NeedValidCertificate(t)
 		a := newArchiver(t, f)
 		lab.ExpectProblem(t, health.CodeBackupGap) // its backup has no images
-		lab.ExpectProblem(t, health.CodeSiteAuth, "idle.internal")
+		lab.ExpectProblem(t, health.CodeSiteOpen, "idle.internal")
 		lab.ExpectProblem(t, health.CodeTaskFailed, "blog_front") // until its image is loaded
 		lab.ExpectProblem(t, health.CodeTasksMissing, "pending_gate")
 		a.node = replaceMachine(t, f, a.external, "archiver/outside.conf", "archiver", archiverAddr)

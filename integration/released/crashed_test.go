@@ -75,7 +75,7 @@ func TestReleasedImageBackup(t *testing.T) {
 		f.NeedValidCertificate(t)
 		c := newCrashed(t, f)
 		lab.ExpectProblem(t, health.CodeNodeDown, "absent")
-		lab.ExpectProblem(t, health.CodeSiteAuth, "cafe.internal")
+		lab.ExpectProblem(t, health.CodeSiteOpen, "cafe.internal")
 		c.node = replaceMachine(t, f, c.external, "crashed/outside.conf", "crashed", crashedAddr)
 		c.do(t, "node", "update", "--label-add", "previews=true", "restored")
 		c.do(t, "volume", "restore", "--all")

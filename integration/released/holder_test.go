@@ -46,7 +46,7 @@ func TestReleasedHolder(t *testing.T) {
 		ours, _ := filepath.Glob(filepath.Join(f.Dir, "engine", "images", "layers", "*."+userns.Available().Key()))
 		lab.ExpectProblem(t, health.CodeNodeDown) // the keeper
 		lab.ExpectProblem(t, health.CodeVolumeCopy)
-		lab.ExpectProblem(t, health.CodeSiteAuth, "wiki.internal")
+		lab.ExpectProblem(t, health.CodeSiteOpen, "wiki.internal")
 		h.node = start(t, f)
 		t.Run("build cache", func(t *testing.T) { h.testBuildCache(t, len(ours) > 0) })
 		t.Run("sites", h.testSites)

@@ -60,7 +60,9 @@ const (
 	CodeKeptAwake     Code = "kept-awake"
 	CodeFilesLeft     Code = "files-left" // files outside named volumes do not follow their task
 	CodeSiteFails     Code = "site-fails"
-	CodeSiteAuth      Code = "site-auth"
+	CodeSiteAuth      Code = "site-auth" // its guard does not work
+	CodeSiteOpen      Code = "site-open" // it lacks a guard that it would get today
+	CodeSiteKeys      Code = "site-keys" // few nodes have the keys of the certificates
 	CodeCertificate   Code = "certificate"
 	CodeDNSRecord     Code = "dns-record"
 )

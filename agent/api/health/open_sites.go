@@ -8,7 +8,7 @@ func openSiteProblems(sites []api.Site) (found []Problem) {
 		found = append(found, Problem{
 			Severity: Error, Kind: KindSite, ID: s.URL, Name: s.Route, Text: OneLine(s.OpenProblem),
 			Command: "meshswarm service inspect --pretty " + s.Service,
-			Code:    CodeSiteAuth,
+			Code:    CodeSiteOpen,
 		})
 	}
 	return found

@@ -16,7 +16,7 @@ func keyProblems(nodes []swarm.Node, services []swarm.Service) []Problem {
 	var holders, others []Problem
 	for _, n := range nodes {
 		p := Problem{Severity: Info, Kind: KindNode, ID: n.ID, Name: n.Description.Hostname, Topic: "web keys"}
-		p.Code = CodeCertificate
+		p.Code = CodeSiteKeys
 		if (&state.Node{Spec: n.Spec}).HoldsKeys() {
 			holders = append(holders, p)
 		} else if n.Status.State == swarm.NodeStateReady {
