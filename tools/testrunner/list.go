@@ -54,8 +54,8 @@ func describe(row rows.Row, tests int) []string {
 	}
 
 	runs := strings.Join(row.Tests.Packages, " ")
-	if row.Setting.Engine != "" {
-		runs = strings.ReplaceAll(runs, "integration/", "")
+	if row.Setting.Engine != "" && len(row.Tests.Packages) > 1 {
+		runs = "integration/{" + strings.NewReplacer("integration/", "", " ", ",").Replace(runs) + "}"
 	}
 	switch {
 	case row.Script != nil:
