@@ -56,8 +56,9 @@ var ErrNewer = errors.New("written by a newer meshswarm")
 
 // ErrOldSwarm refuses to work together with a running swarm that is below Oldest.
 var ErrOldSwarm = errors.New("the swarm has nodes from before meshswarm " + OldestRelease + ", which this version " +
-	"cannot work with. Either upgrade all nodes to " + OldestRelease + " first, with that version's `meshswarm " +
-	"upgrade`, or run `meshswarm down` on every node, and then start them with this version")
+	"cannot work with; `meshswarm doctor` names them. Either upgrade them to " + OldestRelease + " first, with that " +
+	"version's `meshswarm upgrade`, and remove those that are gone, or run `meshswarm down` on every node, and then " +
+	"start them with this version")
 
 // Newer returns ErrNewer with advice for the user.
 func Newer(level int) error {

@@ -67,8 +67,8 @@ func versions(nodes []swarm.Node) []api.Finding {
 			strings.Join(behind, ", "))
 	case newest < state.Oldest && state.OldRelease(target) != "":
 		return finding(check, api.FindingLimited,
-			"upgrade all nodes to "+state.OldestRelease+" with their own command, or stop them all and start them "+
-				"with this version",
+			"upgrade all nodes to "+state.OldestRelease+" with that version's command, or stop them all and start "+
+				"them with this version",
 			"all nodes are older than %s, so this command can neither deploy to them nor upgrade them",
 			state.OldestRelease)
 	case !node.SameVersion(nodes):
