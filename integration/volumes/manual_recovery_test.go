@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
@@ -151,6 +152,7 @@ func (m *manual) lose(t *testing.T) {
 	kept := t.TempDir()
 	m.RunCommands(t, 1, "mv outside.conf backup.key "+kept)
 	m.Control(t, "down")
+	lab.ExpectProblem(t, health.CodeNodeDown) // the recovered swarm still lists the lost nodes
 	if err := errors.Join(os.RemoveAll(m.Dir), os.MkdirAll(filepath.Dir(m.Data(1)), 0o700)); err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -140,6 +141,7 @@ func (l postgresLab) initScript(t *testing.T) {
 	l.RunCommands(t, 1, "meshswarm deploy --wait shop")
 	l.note(t, "shop_db", "undone")
 	l.RunCommands(t, 1, "meshswarm volume restore shop_pgdata --in-place --time "+early)
+	lab.ExpectProblem(t, health.CodeVolumeLeftover) // a restore in place keeps what it replaces
 	l.note(t, "shop_db", "restored")
 	l.now(t, "shop")
 

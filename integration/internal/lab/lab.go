@@ -157,8 +157,8 @@ func (l *Lab) On(t testing.TB, i int, args ...string) string {
 func (l *Lab) Control(t testing.TB, args ...string) string {
 	t.Helper()
 	if args[0] == "down" { // it removes the swarm and its logs
-		CheckStatus(t)
 		ExpectNoSwarm(t)
+		CheckStatus(t)
 		l.watch.report(t)
 	}
 	return must(t, l.Binary, nil, append([]string{"lab", args[0], "--dir", l.Dir}, args[1:]...)...)
