@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/shlex"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -146,6 +147,7 @@ var specFlags = []serviceFlag{
 func TestServiceFlags(t *testing.T) {
 	skiptest.NotInCI(t)
 	l := lab.New(t, 1, 1, "--generic-resource", "gpu=9", "--generic-resource", "lamp=9")
+	lab.ExpectProblem(t, health.CodeTasksMissing) // many services are only there to be compared
 	dir := t.TempDir()
 	for name, text := range map[string]string{"env": "F=file\n", "key": "sesame",
 		"conf": "{{.Service.Name}} on {{.Node.Hostname}}"} {

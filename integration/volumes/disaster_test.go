@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -89,6 +90,7 @@ func TestEverythingIsLost(t *testing.T) {
 	m.Control(t, "kill", "node1", "node2")
 	m.lose(t)
 	m.recoverShop(t)
+	lab.ExpectProblem(t, health.CodeTaskFailed, "shop_app") // on the lost manager, which is now listed as a worker
 	m.wantNotes(t, "shop_db", "early late")
 	m.wantShop(t, "2")
 	m.awaitCompleteBackup(t)

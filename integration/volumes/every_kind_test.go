@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -141,6 +142,7 @@ func TestEveryKindOfData(t *testing.T) {
 	l.cutPower(t, 3)
 	l.cutPower(t, 1)
 	l.lose(t)
+	lab.ExpectProblem(t, health.CodeVolumeCopy) // the new swarm has no node for copies
 	t.Cleanup(func() {
 		lab.CheckStatus(t)
 		_, _ = l.Run("-H", l.Socket(1), "down")
