@@ -107,6 +107,7 @@ func (m *manual) workerIsLeft(t *testing.T) {
 func (m *manual) swarmIsLost(t *testing.T) {
 	const takeOver = "meshswarm swarm take-over\n"
 	m.lose(t)
+	lab.ExpectProblem(t, health.CodeVolumeCopy, "shop_pgdata") // the new swarm has no node for copies
 	before := m.stored()
 	restore, found := strings.CutSuffix(m.block(t, lostSwarm, 1), takeOver)
 	if !found {
