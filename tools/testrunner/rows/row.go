@@ -112,11 +112,11 @@ func (r Row) Select(all []Test) []Test {
 		return selected
 	}
 
-	var part []Test
+	var share []Test
 	for i := r.Tests.Part - 1; i < len(selected); i += r.Tests.Of {
-		part = append(part, selected[i])
+		share = append(share, selected[i])
 	}
-	return part
+	return share
 }
 
 func (t Test) isIn(pattern string) bool {

@@ -59,8 +59,11 @@ var Table = []Row{
 	{Name: "docker-load", Turn: Exclusive, Setting: onDocker,
 		Tests: Tests{Packages: labs("core deploys traffic upgrade nodes"), Tagged: Alone}},
 	{Name: "docker-builds", Setting: onDocker, Tests: Tests{Packages: labs("builds")}},
-	{Name: "docker-machines", Setting: onDocker, Needs: []Need{ServerImages},
-		Tests: Tests{Packages: labs("systemd projects")}},
+	{Name: "docker-machines-1", Setting: onDocker, Needs: []Need{ServerImages}, Tests: part("systemd projects", 1, 3)},
+	{Name: "docker-machines-2", Turn: Beside, Setting: onDocker, Needs: []Need{ServerImages},
+		Tests: part("systemd projects", 2, 3)},
+	{Name: "docker-machines-3", Turn: Beside, Setting: onDocker, Needs: []Need{ServerImages},
+		Tests: part("systemd projects", 3, 3)},
 	{Name: "docker-data", Setting: onDocker, Needs: []Need{ServerImages},
 		Tests: Tests{Packages: labs("volumes replication power")}},
 	{Name: "docker-releases", Setting: onDocker,
@@ -140,8 +143,14 @@ func installed(s Setting) Setting {
 
 func basic(areas string) Tests { return Tests{Packages: labs(areas), Tagged: Basic, Short: true} }
 
-func shortPart(area string, part, of int) Tests {
-	return Tests{Packages: labs(area), Part: part, Of: of, Short: true}
+func part(areas string, number, of int) Tests {
+	return Tests{Packages: labs(areas), Part: number, Of: of}
+}
+
+func shortPart(areas string, number, of int) Tests {
+	tests := part(areas, number, of)
+	tests.Short = true
+	return tests
 }
 
 func words(lines ...string) []string { return strings.Fields(strings.Join(lines, " ")) }
