@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -65,6 +66,8 @@ func TestFaults(t *testing.T) {
 // Every snapshot and fork has to recover, commits are lost only by a failover, and clients never reach two writers.
 func testSnapshotFaults(t *testing.T) {
 	f := &faults{swarm: newSwarm(t, 1, 20), random: rand.New(rand.NewPCG(*seed, 0)), counters: map[string]uint64{}}
+	lab.ExpectProblem(t, health.CodeVolumeFailover)
+	lab.ExpectProblem(t, health.CodeVolumeCopy) // its set has other files, and so no WAL
 	f.clients = f.startClients()
 	f.label(fmt.Sprint("copies=", 2-*seed%2), fmt.Sprint("failover=", failoverWait), "keep=1000", "pause=3s")
 	var set state.VolumeSet

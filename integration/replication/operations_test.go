@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
@@ -166,6 +167,7 @@ func newOperator(t *testing.T, engine string, db database) *operator {
 		image: db.image, kept: map[string][2]int{}}
 	o.own = api.New(lab.Connect(t, o.Socket(1)))
 	o.DetectFailures(t)
+	lab.ExpectProblem(t, health.CodeVolumeFailover)
 	o.LoadArchive(t, engine, db.image)
 	o.On(t, 1, "image", "tag", db.image, db.image+"-next")
 	o.file("store.conf", "key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\ndirectory="+t.TempDir())

@@ -228,6 +228,7 @@ func (s *swarm) describeFailure() {
 
 // removeFromDocker removes the volumes, which outlive the first node.
 func (s *swarm) removeFromDocker() {
+	lab.CheckStatus(s.t)
 	s.Kill(1)
 	docker := func(args ...string) []string {
 		out, _ := lab.Command("docker", nil, append([]string{"-H", s.docker}, args...)...)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -74,6 +75,7 @@ var walFaultKinds = []walFault{
 // the ledger that includes a row which only the WAL has.
 func testWALFaults(t *testing.T, r release, seed uint64) {
 	f := &walFaults{faults: &faults{swarm: prepareSwarm(t), random: rand.New(rand.NewPCG(seed, 66))}}
+	lab.ExpectProblem(t, health.CodeVolumeFailover)
 	f.postgres = f.startPostgres(r, "accounts")
 	f.clients = f.startClientsEvery(400 * time.Millisecond)
 	f.label(fmt.Sprint("copies=", 2-seed%2), fmt.Sprint("failover=", failoverWait))

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -81,6 +82,8 @@ func (c counting) loseLargeVolume(t *testing.T) {
 	c.On(1, "volume", "snapshot", c.volume)
 	join(3) // only now, so that it has no copy
 	c.PlugCable(2, false)
+	lab.ExpectProblem(t, health.CodeNodeDown, "node2")
+	lab.ExpectProblem(t, health.CodeLoneImage, "node1")
 	lab.Eventually(t, 2*time.Minute, "node2 to be down", func() error {
 		if got := c.On(1, "node", "inspect", "--format", "{{.Status.State}}", "node2"); got != "down" {
 			return fmt.Errorf("it is %s", got)

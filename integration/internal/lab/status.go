@@ -124,6 +124,8 @@ func watchStatus(t testing.TB, nodes ...statusCommand) {
 	if _, measures := t.(*testing.B); measures {
 		return
 	}
+
+	t.TempDir() // the first call registers the removal of all, which must follow the check: tasks may mount them
 	changeEnding(t, func(own *ending, _ []*ending) { own.swarms = append(own.swarms, nodes) })
 	t.Cleanup(func() { CheckStatus(t) })
 }
