@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
@@ -12,6 +13,7 @@ import (
 func TestFilesInVolumesSurvive(t *testing.T) {
 	skiptest.NotInCI(t)
 	skiptest.Long(t)
+	lab.ExpectProblem(t, health.CodeVolumeCopy) // its service is bound to one node
 	s := newSwarm(t)
 	for _, step := range steps[:4] { // up to the deploy
 		if err := step.do(t.Context(), s); err != nil {
