@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -80,6 +81,7 @@ type ending struct {
 // TestDeployModel mixes deploys and faults in rounds of three operations, and checks the stack at rest after each.
 func TestDeployModel(t *testing.T) {
 	skiptest.NotInCI(t)
+	lab.ExpectProblem(t, health.CodeDeployFailed) // some of its deploys are meant to fail
 	m := &model{Lab: lab.NewOn(t, "", 4, 3), t: t, random: rand.New(rand.NewPCG(*seed, 0))}
 	defer m.commands.Wait()
 	m.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)

@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -31,6 +32,7 @@ const faults = 5
 // owners, and in the end all managers have the same state.
 func TestLinearizable(t *testing.T) {
 	skiptest.NotInCI(t)
+	lab.ExpectProblem(t, health.CodeTasksMissing) // its services are only records, and fit on no node
 	s := lab.NewMachines(t, 3)
 	s.Swarm(3)
 	h := rafttest.NewHistory()
