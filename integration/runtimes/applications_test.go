@@ -13,6 +13,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -204,6 +205,7 @@ func (s *stack) update(t *testing.T) {
 }
 
 func (s *stack) kill(t *testing.T) {
+	lab.ExpectProblem(t, health.CodeTaskFailed)
 	old := s.containers(t)
 	s.docker(t, slices.AppendSeq([]string{"kill"}, maps.Keys(old))...)
 	s.awaitTasks(t, old)
