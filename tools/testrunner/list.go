@@ -64,7 +64,8 @@ func describe(row rows.Row, tests int) []string {
 		runs = "what `make test` has skipped in the row " + row.SkippedBy
 	case row.Tests.Tagged != "":
 		runs += ", tagged " + string(row.Tests.Tagged)
-	case row.Tests.Of != 0:
+	}
+	if row.Tests.Of != 0 {
 		runs += fmt.Sprintf(", part %d of %d", row.Tests.Part, row.Tests.Of)
 	}
 	return []string{row.Name, inCI, cmp.Or(string(row.Setting.Engine), "-"), account, count, runs}

@@ -116,8 +116,10 @@ var Table = []Row{
 	{Name: "demo-docker", Turn: Exclusive, Script: words("env CI=true scripts/demo.sh"), Needs: []Need{Dockerd}},
 	{Name: "package", Turn: Exclusive, Script: script("dist.sh"), Setting: ordinary(Builtin), Needs: []Need{Debian12},
 		Tests: basic("traffic upgrade")},
-	{Name: "debian-13", Turn: Exclusive, Setting: onDocker, Needs: []Need{Debian13},
-		Tests: Tests{Packages: labs("manual systemd"), Tagged: Trixie}},
+	{Name: "trixie-1", Turn: Exclusive, Setting: onDocker, Needs: []Need{Debian13},
+		Tests: Tests{Packages: labs("systemd manual"), Tagged: Trixie, Part: 1, Of: 2}},
+	{Name: "trixie-2", Turn: Exclusive, Setting: onDocker, Needs: []Need{Debian13},
+		Tests: Tests{Packages: labs("systemd manual"), Tagged: Trixie, Part: 2, Of: 2}},
 }
 
 var (
