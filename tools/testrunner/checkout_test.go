@@ -22,8 +22,9 @@ func TestRowsRunInAFreshCheckout(t *testing.T) {
 		mkdir -p tree/scripts/test tools tmp
 		cp "$SOURCE/../../scripts/test/rows.sh" tree/scripts/test
 		printf '#!/bin/sh\ncp "$HOME/tools/runner" "$3"\n' >tools/go
-		printf '%s\n' '#!/bin/sh' 'echo meanwhile >"$HOME/tree/file"' 'echo "sees $(cat file) $(ls | xargs), gets $5"' \
-			'touch bin/test/result bin/images/download' '"$HOME/tree/scripts/test/rows.sh" second' 'exit 3' >tools/runner
+		printf '%s\n' '#!/bin/sh' 'echo meanwhile >"$HOME/tree/file"' \
+			'echo "sees $(cat file) $(ls | xargs), gets $5"' 'touch bin/test/result bin/images/download' \
+			'"$HOME/tree/scripts/test/rows.sh" second' 'exit 3' >tools/runner
 		chmod +x tools/*
 
 		cd tree
