@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -189,6 +190,7 @@ func TestSpecsComeBackAsFromDocker(t *testing.T) {
 	theirs := rawAPI{engine, map[string]string{}}
 	l := lab.New(t, 1, 1)
 	ours := rawAPI{lab.Connect(t, l.Socket(1)), map[string]string{}}
+	lab.ExpectProblem(t, health.CodeTasksMissing) // only the specs matter
 	t.Run("an image with its ID", func(t *testing.T) { checkPinnedImage(t, ours.Client) })
 	for _, s := range sentSpecs {
 		want, got := theirs.exchange(t, s.kind, s.name, s.parts), ours.exchange(t, s.kind, s.name, s.parts)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
@@ -177,6 +178,8 @@ func testLaterSite(t *testing.T, l *lab.Lab) {
 	const works, site, line = "environment: {REDIS: ''}", ", x-web: 'later.test:8080'", deploy + "--quiet --wait later"
 	expect(t, l, file(works), line, 0)
 	expect(t, l, file(works+site), line, 0)
+	lab.ExpectProblem(t, health.CodeDeployFailed)
+	lab.ExpectProblem(t, health.CodeUpdate, "later_web")
 	underLoad(t, l, "later.test", func() {
 		expect(t, l, file("environment: {REDIS: '', BROKEN: error}"+site), line, 1, "500", "Undone: later_web")
 	})

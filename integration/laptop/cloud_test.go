@@ -136,6 +136,7 @@ func testRemoval(t *testing.T, s *lab.Hosts) {
 		t.Errorf("the context still has the machine:\n%s", out)
 	}
 
+	lab.ExpectNoSwarm(t)
 	laptop.Must(t, "meshswarm node rm ada@node3")
 	refusal(t, laptop, "meshswarm node rm ada@node2", "it is the last node")
 	wantText(t, laptop.Must(t, "meshswarm node rm --force ada@node2"), "These volumes stay", "context node1 is removed")

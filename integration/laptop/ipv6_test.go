@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -41,6 +42,7 @@ func TestIPv6Only(t *testing.T) {
 	laptop, manager := s.Laptop, s.Servers[0]
 	moveToIPv6(t, s)
 	restrict(t, s.Servers[1], closed.Namespaces)
+	lab.ExpectProblem(t, health.CodeNoBoot, "node2") // its account cannot use cron
 
 	out := laptop.Must(t, "meshswarm node add --release dist 'ada@[2001:db8:1::1]' 'ada@[2001:db8:1::2]'")
 	wantText(t, out, "as manager node1 at 2001:db8:1::1", "as worker node2 at 2001:db8:1::2")
