@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -64,6 +65,7 @@ func TestLargeDeploy(t *testing.T) {
 	l.LoadArchive(t, lab.EngineHost(t), images.Postgres)
 	expect(t, l, "", deployLarge(t, 1, "busybox sleep 5000"), 0)
 	expect(t, l, "", deployLarge(t, 2, "busybox false"), 1, "Undone: ", "large_s00")
+	lab.ExpectProblem(t, health.CodeTaskFailed, "large_s11")
 	expect(t, l, "", largeVersions, 0, "v1\nv1")
 
 	args := append([]string{"-H", l.Socket(2)}, strings.Fields(deployLarge(t, 3, "busybox sleep 5000"))...)
