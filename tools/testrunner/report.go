@@ -175,14 +175,17 @@ func (s stage) verdict() string {
 
 // stageLines returns a line for each stage, and one with the duration of this run.
 func stageLines(stages []stage) (lines []string) {
-	var began time.Time
-	var total time.Duration
+	var times []time.Time
 	for _, s := range stages {
 		lines = append(lines, fmt.Sprintf("%7v  %-21s  %s", s.Took.Round(time.Second), s.Name, s.verdict()))
 		if !s.isEarlier && !s.isMissing {
-			began = cmp.Or(began, s.Began)
-			total = max(total, s.Began.Add(s.Took).Sub(began))
+			times = append(times, s.Began, s.Began.Add(s.Took))
 		}
+	}
+
+	var total time.Duration
+	if len(times) > 0 {
+		total = slices.MaxFunc(times, time.Time.Compare).Sub(slices.MinFunc(times, time.Time.Compare))
 	}
 	return append(lines, fmt.Sprintf("%7v  in this run", total.Round(time.Second)))
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestReport(t *testing.T) {
@@ -97,6 +98,21 @@ func TestInterruptFailsNoTest(t *testing.T) {
 	err := report(dir, &out)
 	if got := out.String(); err == nil || strings.Contains(got, "TestCutOff") || !strings.Contains(got, "interrupted") {
 		t.Errorf("the report ends with %v:\n%s", err, got)
+	}
+}
+
+// A report of rows lists the preparations first, although a row may have begun before them.
+func TestDurationOfARun(t *testing.T) {
+	began := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
+	lines := stageLines([]stage{
+		{Name: "setup", Began: began.Add(5 * time.Minute), Took: 2 * time.Minute},
+		{Name: "first", Began: began, Took: 5 * time.Minute},
+		{Name: "yesterday", Began: began.Add(-24 * time.Hour), Took: time.Minute, isEarlier: true},
+		{Name: "blocked", isMissing: true},
+	})
+
+	if got, want := lines[len(lines)-1], "   7m0s  in this run"; got != want {
+		t.Errorf("the last line is %q, want %q", got, want)
 	}
 }
 
