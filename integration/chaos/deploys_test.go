@@ -81,7 +81,9 @@ type ending struct {
 // TestDeployModel mixes deploys and faults in rounds of three operations, and checks the stack at rest after each.
 func TestDeployModel(t *testing.T) {
 	skiptest.NotInCI(t)
-	lab.ExpectProblem(t, health.CodeDeployFailed) // some of its deploys are meant to fail
+	for _, code := range []health.Code{health.CodeDeployFailed, health.CodeUpdate, health.CodeTaskFailed} {
+		lab.ExpectProblem(t, code) // some of its versions are meant to fail
+	}
 	m := &model{Lab: lab.NewOn(t, "", 4, 3), t: t, random: rand.New(rand.NewPCG(*seed, 0))}
 	defer m.commands.Wait()
 	m.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)
