@@ -20,7 +20,7 @@ import (
 // if it were not there. All changes until the next release share that level. Each has a row in the table of
 // state/feature; TestReleasedFields fails for one that does not wait. A new field in a message, or a new meaning of
 // a stored value, waits, too, if 0.7 would do something wrong with it.
-const Level = 7
+const Level = 8
 
 // Oldest is the level of the last release, which OldestRelease names. Only programs from that release on work together
 // with this one. Data of all earlier levels still opens: the swarm then has this level at once.
