@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"gvisor.dev/gvisor/pkg/tcpip/stack"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/icmp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
@@ -150,11 +149,4 @@ func mayLeave(t *tables, src, dst netip.Addr) bool {
 // isOutside reports whether a is the address of another machine, outside all overlay networks and the mesh.
 func isOutside(t *tables, a netip.Addr) bool {
 	return packet.IsRemote(a, func(a netip.Addr) bool { return t.inMesh(a) || t.networkOf(a) != nil })
-}
-
-// idAddrs returns the source and the destination of the packet that id stands for.
-func idAddrs(id stack.TransportEndpointID) (src, dst netip.AddrPort) {
-	src = netip.AddrPortFrom(netipAddr(id.RemoteAddress), id.RemotePort)
-	dst = netip.AddrPortFrom(netipAddr(id.LocalAddress), id.LocalPort)
-	return src, dst
 }

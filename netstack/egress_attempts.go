@@ -74,7 +74,7 @@ const (
 
 // admit counts the attempt that a SYN begins.
 func (s *attempts) admit(id stack.TransportEndpointID) admission {
-	task, to := idAddrs(id)
+	task, to := id.Remote, id.Local
 	keys := [...]attemptKey{{task.Addr(), to}, {task: task.Addr()}, {}}
 	s.mu.Lock()
 	defer s.mu.Unlock()

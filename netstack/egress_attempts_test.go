@@ -32,8 +32,8 @@ func (s *attempts) setGrace(d time.Duration) {
 // attemptID turns a name such as "ax1" into an ID: task a, destination x, source port 1.
 func attemptID(name string) stack.TransportEndpointID {
 	return stack.TransportEndpointID{
-		RemoteAddress: tcpipAddr(netip.AddrFrom4([4]byte{10, 1, 0, name[0]})), RemotePort: uint16(name[2]),
-		LocalAddress: tcpipAddr(netip.AddrFrom4([4]byte{203, 0, 113, name[1]})), LocalPort: 80,
+		Remote: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, 0, name[0]}), uint16(name[2])),
+		Local:  netip.AddrPortFrom(netip.AddrFrom4([4]byte{203, 0, 113, name[1]}), 80),
 	}
 }
 

@@ -55,11 +55,11 @@ func newPinger(run *proxyRun) *pinger {
 
 // handleICMP forwards the echo requests that reach the stack. It leaves those for the stack's own addresses to gVisor.
 func (e *egressProxy) handleICMP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
-	src, dst := netipAddr(id.RemoteAddress), netipAddr(id.LocalAddress)
+	src, dst := id.Remote.Addr(), id.Local.Addr()
 	if !src.IsValid() || !dst.IsValid() {
 		net := pkt.Network()
-		src = netipAddr(net.SourceAddress())
-		dst = netipAddr(net.DestinationAddress())
+		src = net.SourceAddress()
+		dst = net.DestinationAddress()
 	}
 	if e.ip.has(dst) {
 		return false

@@ -63,7 +63,7 @@ func (e *egressProxy) acceptSite(r *tcp.ForwarderRequest, flow egressFlow, serve
 		return
 	}
 	c.closed = remove
-	src, _ := idAddrs(id)
+	src := id.Remote
 	serve(siteConn{c, net.TCPAddrFromAddrPort(src)})
 }
 

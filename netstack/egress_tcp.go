@@ -24,7 +24,7 @@ func (e *egressProxy) handleTCP(id stack.TransportEndpointID, pkt *stack.PacketB
 	if flags&(header.TCPFlagSyn|header.TCPFlagAck|header.TCPFlagRst) != header.TCPFlagSyn {
 		return false
 	}
-	src, dst := idAddrs(id)
+	src, dst := id.Remote, id.Local
 	if !e.admit(src.Addr(), dst, "tcp", firewall.Pass{}).allows() {
 		return false
 	}
@@ -57,7 +57,7 @@ func (e *egressProxy) forwardTCP(r *tcp.ForwarderRequest) {
 		return
 	}
 	defer e.run.done()
-	src, dst := idAddrs(id)
+	src, dst := id.Remote, id.Local
 	v := e.admit(src.Addr(), dst, "tcp", firewall.Pass{}) // the rules may have changed since the SYN
 	if !v.allows() {
 		r.Complete(withReset)

@@ -72,7 +72,7 @@ func newEgressUDP(run *proxyRun) *egressUDP {
 // handleUDP sends a datagram that belongs to no socket of the stack to the outside. The datagrams of one task are all
 // handled by the same goroutine.
 func (e *egressProxy) handleUDP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
-	src, dst := idAddrs(id)
+	src, dst := id.Remote, id.Local
 	if dst.Port() == 0 {
 		return false
 	}

@@ -205,12 +205,12 @@ func (r *proxyRun) tuples() []Tuple {
 			continue
 		}
 		info, ok := socket.Info().(*stack.TransportEndpointInfo)
-		if !ok || info.ID.RemotePort == 0 {
+		if !ok || info.ID.Remote.Port() == 0 {
 			continue // not connected
 		}
 		if info.TransProto == tcp.ProtocolNumber || info.TransProto == udp.ProtocolNumber {
-			remote, local := idAddrs(info.ID)
-			list = append(list, Tuple{UDP: info.TransProto == udp.ProtocolNumber, Local: local, Remote: remote})
+			id := info.ID
+			list = append(list, Tuple{UDP: info.TransProto == udp.ProtocolNumber, Local: id.Local, Remote: id.Remote})
 		}
 	}
 	for _, m := range r.egress.udp.list() {

@@ -55,7 +55,7 @@ func (c *stackPacketConn) source() netip.AddrPort {
 		return netip.AddrPort{}
 	}
 	a, _ := c.ep.GetLocalAddress()
-	return netip.AddrPortFrom(netipAddr(a.Addr), a.Port)
+	return netip.AddrPortFrom(a.Addr, a.Port)
 }
 
 // restoreUDP opens the flows of exportUDP whose ports and tasks still exist. No datagram has been read yet.

@@ -79,7 +79,7 @@ func taskEnded(n *testNode, task netip.Addr) bool {
 		if !ok {
 			continue
 		}
-		if to, err := ep.GetRemoteAddress(); err == nil && netipAddr(to.Addr) == task &&
+		if to, err := ep.GetRemoteAddress(); err == nil && to.Addr == task &&
 			tcp.EndpointState(ep.State()) == tcp.StateCloseWait {
 			return true
 		}

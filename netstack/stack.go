@@ -115,7 +115,12 @@ func (ip *ipStack) configureTCP() error {
 	// that timer again only if it counts packets in flight. After a recovery the count can be zero while data is
 	// unacknowledged. If the probe is lost then, nothing is ever sent again.
 	recovery := tcpip.TCPRecovery(0)
-	for _, opt := range []tcpip.SettableTransportProtocolOption{&sack, &send, &receive, &moderate, &wait, &recovery} {
+	// gVisor delays acknowledgements as Linux does, so a task that writes header and body apart with Nagle's algorithm
+	// would wait 40 ms in every response. delayedAcks learns that at the first one.
+	delay := tcpip.TCPDelayedACKEnabled(false)
+
+	options := []tcpip.SettableTransportProtocolOption{&sack, &send, &receive, &moderate, &wait, &recovery, &delay}
+	for _, opt := range options {
 		if err := ip.SetTransportProtocolOption(tcp.ProtocolNumber, opt); err != nil {
 			return fmt.Errorf("set TCP option %T: %s", opt, err)
 		}
@@ -131,7 +136,7 @@ func (ip *ipStack) setAddrs(want map[netip.Addr]struct{}) error {
 		if _, ok := want[a]; ok {
 			continue
 		}
-		if err := ip.RemoveAddress(nicID, tcpipAddr(a)); err != nil {
+		if err := ip.RemoveAddress(nicID, a); err != nil {
 			return fmt.Errorf("remove address %s: %s", a, err)
 		}
 		delete(ip.own, a)
@@ -140,7 +145,7 @@ func (ip *ipStack) setAddrs(want map[netip.Addr]struct{}) error {
 		if _, ok := ip.own[a]; ok {
 			continue
 		}
-		pa := tcpip.ProtocolAddress{Protocol: protocolOf(a), AddressWithPrefix: tcpipAddr(a).WithPrefix()}
+		pa := tcpip.ProtocolAddress{Protocol: protocolOf(a), AddressWithPrefix: tcpip.FullPrefix(a)}
 		if err := ip.AddProtocolAddress(nicID, pa, stack.AddressProperties{}); err != nil {
 			return fmt.Errorf("add address %s: %s", a, err)
 		}
@@ -178,14 +183,6 @@ func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {
 	return ipv6.ProtocolNumber
 }
 
-func tcpipAddr(a netip.Addr) tcpip.Address { return tcpip.AddrFromSlice(a.AsSlice()) }
-
 func fullAddr(ap netip.AddrPort) tcpip.FullAddress {
-	return tcpip.FullAddress{NIC: nicID, Addr: tcpipAddr(ap.Addr()), Port: ap.Port()}
-}
-
-// netipAddr is the reverse of tcpipAddr.
-func netipAddr(a tcpip.Address) netip.Addr {
-	addr, _ := netip.AddrFromSlice(a.AsSlice())
-	return addr
+	return tcpip.FullAddress{NIC: nicID, Addr: ap.Addr(), Port: ap.Port()}
 }

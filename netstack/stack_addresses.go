@@ -1,7 +1,8 @@
 package netstack
 
 import (
-	"gvisor.dev/gvisor/pkg/tcpip"
+	"net/netip"
+
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 )
 
@@ -34,7 +35,7 @@ type spoofingEndpoint struct {
 
 // AcquireAssignedAddress implements stack.AddressableEndpoint.
 func (e *spoofingEndpoint) AcquireAssignedAddress(
-	a tcpip.Address, allowTemp bool, primary stack.PrimaryEndpointBehavior, readOnly bool,
+	a netip.Addr, allowTemp bool, primary stack.PrimaryEndpointBehavior, readOnly bool,
 ) stack.AddressEndpoint {
 	const onlyOwn = false
 	own := e.AddressableEndpoint.AcquireAssignedAddress(a, onlyOwn, primary, readOnly)

@@ -34,7 +34,7 @@ func TestClientAddressesAreNotScanned(t *testing.T) {
 			}
 			ep, _ := ip.GetNetworkEndpoint(nicID, protocolOf(task.addr))
 			const create, readOnly = false, true
-			if ep.(stack.AddressableEndpoint).AcquireAssignedAddress(tcpipAddr(client.Addr()), create,
+			if ep.(stack.AddressableEndpoint).AcquireAssignedAddress(client.Addr(), create,
 				stack.NeverPrimaryEndpoint, readOnly) != nil {
 				t.Error("the client's address is one of the NIC's")
 			}

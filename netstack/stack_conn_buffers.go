@@ -85,7 +85,7 @@ func (b *connBuffers) followPath() {
 	if err != nil || b.ep.GetSockOpt(&info) != nil || info.RTT == 0 {
 		return
 	}
-	if !b.all.isNear(netipAddr(peer.Addr), info.RTT) {
+	if !b.all.isNear(peer.Addr, info.RTT) {
 		b.far = info.RTT
 		b.all.findStalled()
 		b.afterRead(0)
@@ -146,10 +146,8 @@ func (b *connBuffers) afterRead(n int) {
 }
 
 func (b *connBuffers) enlargeReceiveLocked(size int64) {
-	// gVisor announces a larger window only if the old one was closed, so it is told that there was no buffer.
 	b.ep.SocketOptions().SetReceiveBufferSize(size, false)
-	_, announce := b.ep.OnSetReceiveBufferSize(size, 0)
-	announce()
+	congestion.AnnounceWindow(b.ep)
 }
 
 // resizeReceive changes the receive buffer by so many bytes, which the caller accounts for. The window that was offered

@@ -136,12 +136,7 @@ func (ip *ipStack) isFreeUDP(local, remote netip.AddrPort) bool {
 
 // udpReceiver returns the endpoint that gets the datagrams from remote to local, or nil.
 func (ip *ipStack) udpReceiver(local, remote netip.AddrPort) tcpip.Endpoint {
-	id := stack.TransportEndpointID{
-		LocalAddress:  tcpipAddr(local.Addr()),
-		LocalPort:     local.Port(),
-		RemoteAddress: tcpipAddr(remote.Addr()),
-		RemotePort:    remote.Port(),
-	}
+	id := stack.TransportEndpointID{Local: local, Remote: remote}
 	ep, _ := ip.FindTransportEndpoint(protocolOf(local.Addr()), udp.ProtocolNumber, id, nicID).(tcpip.Endpoint)
 	return ep
 }

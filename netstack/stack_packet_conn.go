@@ -68,7 +68,7 @@ func (c *stackPacketConn) tryRead(b []byte) (int, netip.AddrPort, error) {
 	res, err := c.ep.Read(&w, tcpip.ReadOptions{NeedRemoteAddr: true})
 	switch err.(type) {
 	case nil:
-		return res.Count, netip.AddrPortFrom(netipAddr(res.RemoteAddr.Addr), res.RemoteAddr.Port), nil
+		return res.Count, netip.AddrPortFrom(res.RemoteAddr.Addr, res.RemoteAddr.Port), nil
 	case *tcpip.ErrWouldBlock:
 		return 0, netip.AddrPort{}, errWouldBlock
 	case *tcpip.ErrClosedForReceive:

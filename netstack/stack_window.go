@@ -2,6 +2,7 @@ package netstack
 
 import (
 	"maps"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -32,9 +33,9 @@ type shrunkWindows struct {
 	deliver func(ip []byte) // to the stack
 
 	mu    sync.Mutex
-	conns map[tcp.TCPEndpointID]*shrunkWindow // nil after close
+	conns map[stack.TransportEndpointID]*shrunkWindow // nil after close
 	// overrun has the connections with unacknowledged data behind a closed window. See fitAck.
-	overrun    map[tcp.TCPEndpointID]overrunWindow
+	overrun    map[stack.TransportEndpointID]overrunWindow
 	anyOverrun atomic.Bool
 	swept      tcpip.MonotonicTime
 }
@@ -56,8 +57,8 @@ func newShrunkWindows(clock tcpip.Clock, deliver func([]byte)) *shrunkWindows {
 	return &shrunkWindows{
 		clock:   clock,
 		deliver: deliver,
-		conns:   make(map[tcp.TCPEndpointID]*shrunkWindow),
-		overrun: make(map[tcp.TCPEndpointID]overrunWindow),
+		conns:   make(map[stack.TransportEndpointID]*shrunkWindow),
+		overrun: make(map[stack.TransportEndpointID]overrunWindow),
 	}
 }
 
@@ -98,7 +99,7 @@ func (s *shrunkWindows) observeOverrunLocked(state *tcp.TCPEndpointState) {
 	// A live peer answers a probe of its window at least every MaxRTO.
 	if now.Sub(s.swept) > tcp.MaxRTO {
 		s.swept = now
-		maps.DeleteFunc(s.overrun, func(_ tcp.TCPEndpointID, w overrunWindow) bool {
+		maps.DeleteFunc(s.overrun, func(_ stack.TransportEndpointID, w overrunWindow) bool {
 			return now.Sub(w.seen) > 2*tcp.MaxRTO
 		})
 	}
@@ -121,9 +122,9 @@ func (s *shrunkWindows) fitAck(pb *stack.PacketBuffer) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w, ok := s.overrun[tcp.TCPEndpointID{
-		LocalAddress: ip.SourceAddress(), LocalPort: t.SourcePort(),
-		RemoteAddress: ip.DestinationAddress(), RemotePort: t.DestinationPort(),
+	w, ok := s.overrun[stack.TransportEndpointID{
+		Local:  netip.AddrPortFrom(ip.SourceAddress(), t.SourcePort()),
+		Remote: netip.AddrPortFrom(ip.DestinationAddress(), t.DestinationPort()),
 	}]
 	if ok && seqnum.Value(t.SequenceNumber()) == w.next {
 		t.SetSequenceNumber(uint32(w.una))
@@ -131,7 +132,7 @@ func (s *shrunkWindows) fitAck(pb *stack.PacketBuffer) {
 }
 
 // restore delivers a synthetic acknowledgement to the stack, which reopens a window that is still shrunk.
-func (s *shrunkWindows) restore(id tcp.TCPEndpointID) {
+func (s *shrunkWindows) restore(id stack.TransportEndpointID) {
 	s.mu.Lock()
 	w := s.conns[id]
 	delete(s.conns, id)
@@ -142,15 +143,15 @@ func (s *shrunkWindows) restore(id tcp.TCPEndpointID) {
 	// The stack verifies no TCP checksum. The packet has its own memory, so that a lack of buffers cannot lose it.
 	t := header.TCP(make([]byte, header.TCPMinimumSize))
 	t.Encode(&header.TCPFields{
-		SrcPort:    id.RemotePort,
-		DstPort:    id.LocalPort,
+		SrcPort:    id.Remote.Port(),
+		DstPort:    id.Local.Port(),
 		SeqNum:     uint32(w.seq),
 		AckNum:     uint32(w.ack),
 		DataOffset: header.TCPMinimumSize,
 		Flags:      header.TCPFlagAck,
 		WindowSize: w.window,
 	})
-	ip := packet.AppendHeader(nil, netipAddr(id.RemoteAddress), netipAddr(id.LocalAddress), unix.IPPROTO_TCP, len(t))
+	ip := packet.AppendHeader(nil, id.Remote.Addr(), id.Local.Addr(), unix.IPPROTO_TCP, len(t))
 	s.deliver(append(ip, t...))
 }
 

@@ -69,6 +69,21 @@ func Sequence(ep *tcp.Endpoint) (unacknowledged, expected seqnum.Value, open boo
 	return snd.SndUna, rcv.RcvNxt, true
 }
 
+// AnnounceWindow makes an endpoint that still receives send its window now. gVisor announces a larger one only if the
+// old one was closed, and has no call for it. So the endpoint is told that it owes the peer an acknowledgement.
+func AnnounceWindow(ep *tcp.Endpoint) {
+	const owed = 1 << 16 // more than a segment
+
+	ep.LockUser()
+	snd, rcv := field[tcp.TCPSenderState](ep, senderField), field[tcp.TCPReceiverState](ep, receiverField)
+	if snd != nil && rcv != nil {
+		snd.MaxSentAck = rcv.RcvNxt - owed
+	}
+	ep.UnlockUser()
+
+	ep.OnQuickAckSet(true)
+}
+
 // Flight gives access to the send buffer and the peer's window of a connected endpoint.
 type Flight struct {
 	ep     *tcp.Endpoint
@@ -152,6 +167,7 @@ func Attach(ep *tcp.Endpoint) *Sender {
 		return s // it was reset in its handshake
 	}
 	s.sampler.delivered, s.cwnd = s.state.SndUna, s.state.SndCwnd
+	s.resent = s.stats.SendErrors.Retransmits.Value() // repeated SYNs count, too
 	probe := field[tcp.TCPProbeFunc](ep, probeField)
 	next := *probe
 	*probe = func(state *tcp.TCPEndpointState) {

@@ -71,8 +71,8 @@ func finished(src, dst netip.Addr, proto uint8, transport []byte) []byte {
 			PayloadLength:     uint16(len(transport)),
 			TransportProtocol: tcpip.TransportProtocolNumber(proto),
 			HopLimit:          64,
-			SrcAddr:           tcpip.AddrFromSlice(src.AsSlice()),
-			DstAddr:           tcpip.AddrFromSlice(dst.AsSlice()),
+			SrcAddr:           src,
+			DstAddr:           dst,
 		})
 	} else {
 		header.IPv4(ip).Encode(&header.IPv4Fields{
@@ -80,8 +80,8 @@ func finished(src, dst netip.Addr, proto uint8, transport []byte) []byte {
 			Flags:       header.IPv4FlagDontFragment,
 			TTL:         64,
 			Protocol:    proto,
-			SrcAddr:     tcpip.AddrFromSlice(src.AsSlice()),
-			DstAddr:     tcpip.AddrFromSlice(dst.AsSlice()),
+			SrcAddr:     src,
+			DstAddr:     dst,
 		})
 	}
 	ip = append(ip, transport...)
@@ -182,7 +182,7 @@ type parsed struct {
 }
 
 func parse(ip []byte) (p parsed, err error) {
-	var src, dst tcpip.Address
+	var src, dst netip.Addr
 	switch {
 	case len(ip) >= header.IPv4MinimumSize && ip[0]>>4 == 4:
 		h := header.IPv4(ip)

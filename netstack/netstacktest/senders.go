@@ -48,8 +48,8 @@ func sender(ep *tcp.Endpoint) string {
 		}
 	}
 	id := ep.TransportEndpointInfo.ID
-	return fmt.Sprintf("%s:%d → %s:%d: unacknowledged %d, window %d, MSS %d, outstanding %d, cwnd %d, "+
-		"fast recovery %t, RTO %s, timers %v\n", id.LocalAddress, id.LocalPort, id.RemoteAddress, id.RemotePort,
+	return fmt.Sprintf("%s → %s: unacknowledged %d, window %d, MSS %d, outstanding %d, cwnd %d, "+
+		"fast recovery %t, RTO %s, timers %v\n", id.Local, id.Remote,
 		unacked, f("SndWnd").Uint(), f("MaxPayloadSize").Int(), f("Outstanding").Int(), f("SndCwnd").Int(),
 		f("FastRecovery").FieldByName("Active").Bool(), time.Duration(f("RTO").Int()), timers)
 }

@@ -68,7 +68,7 @@ func NewStack(dev *Device, mtu int, addrs ...netip.Addr) (*Stack, error) {
 }
 
 func (s *Stack) addAddr(a netip.Addr) error {
-	p := tcpip.ProtocolAddress{Protocol: proto(a), AddressWithPrefix: tcpip.AddrFromSlice(a.AsSlice()).WithPrefix()}
+	p := tcpip.ProtocolAddress{Protocol: proto(a), AddressWithPrefix: tcpip.FullPrefix(a)}
 	if err := s.stack.AddProtocolAddress(1, p, stack.AddressProperties{}); err != nil {
 		return fmt.Errorf("add address %s: %s", a, err)
 	}
@@ -144,7 +144,7 @@ func (s *Stack) Close() {
 func full(a netip.AddrPort) tcpip.FullAddress {
 	f := tcpip.FullAddress{NIC: 1, Port: a.Port()}
 	if a.Addr().IsValid() {
-		f.Addr = tcpip.AddrFromSlice(a.Addr().AsSlice())
+		f.Addr = a.Addr()
 	}
 	return f
 }
