@@ -9,7 +9,6 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -23,7 +22,6 @@ import (
 	"github.com/meshswarm/meshswarm/engine/archive"
 	"github.com/meshswarm/meshswarm/engine/gvisor"
 	"github.com/meshswarm/meshswarm/engine/gvisor/gofer"
-	"github.com/meshswarm/meshswarm/engine/gvisor/sentry"
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
@@ -71,7 +69,8 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 		recordOwners(c, s, o)
 	}
 	o.Mounts = append(gVisorMounts(c, files), o.Mounts...)
-	if err := errors.Join(limitGVisor(c, s, o), filterGVisor(c, s, o), resolveMounts(files, o.Mounts)); err != nil {
+	limitGVisor(c, s, o)
+	if err := errors.Join(filterGVisor(c, o), resolveMounts(files, o.Mounts)); err != nil {
 		return err
 	}
 
@@ -131,7 +130,7 @@ func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
 
 // limitGVisor makes gVisor report the container's memory limit as its total memory, and prepares its limit on
 // processes.
-func limitGVisor(c *ctr, s *shim.Spec, o *specs.Spec) error {
+func limitGVisor(c *ctr, s *shim.Spec, o *specs.Spec) {
 	if most := c.limits().PidsLimit; most != nil && *most > 0 {
 		s.PidsLimit = *most
 		s.Runtime = append(s.Runtime, "--in-sandbox-cgroup=v2")
@@ -140,31 +139,19 @@ func limitGVisor(c *ctr, s *shim.Spec, o *specs.Spec) error {
 			Options: []string{"nosuid", "noexec", "nodev", "ro"},
 		})
 	}
-	if total, _ := memory(); s.MemoryLimit == 0 || s.MemoryLimit > total {
-		return nil
+	if s.MemoryLimit > 0 { // gVisor only reports it, because it ignores control groups
+		o.Linux.Resources = &specs.LinuxResources{Memory: &specs.LinuxMemory{Limit: new(s.MemoryLimit)}}
 	}
-	path := filepath.Join(c.dir, shim.BundleDir, sentry.MemoryFile)
-	return os.WriteFile(path, strconv.AppendInt(nil, s.MemoryLimit, 10), 0o600)
 }
 
 // filterGVisor applies a seccomp profile that the request supplies. Docker's default profile is left out: it protects
 // the machine's kernel, which gVisor does already.
-func filterGVisor(c *ctr, s *shim.Spec, o *specs.Spec) (err error) {
+func filterGVisor(c *ctr, o *specs.Spec) (err error) {
 	if text, _ := securityOption(c, "seccomp"); text == "" || text == "builtin" {
 		return nil
 	}
 	o.Linux.Seccomp, err = seccompProfile(c, o.Process)
-	if o.Linux.Seccomp == nil {
-		return err
-	}
-	s.Runtime = append(s.Runtime, "--oci-seccomp")
-	for i, rule := range o.Linux.Seccomp.Syscalls {
-		// gVisor's filters can only return EPERM. If clone3 failed with it, the C library would start no thread.
-		if rule.ErrnoRet != nil && *rule.ErrnoRet == uint(unix.ENOSYS) && slices.Equal(rule.Names, []string{"clone3"}) {
-			o.Linux.Seccomp.Syscalls[i].Action = specs.ActAllow
-		}
-	}
-	return nil
+	return err
 }
 
 // resolveMounts follows the image's symbolic links in the paths of mounts, within the image: gVisor makes no directory

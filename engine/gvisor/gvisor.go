@@ -16,22 +16,25 @@ import (
 
 	"gvisor.dev/gvisor/runsc/cli"
 	"gvisor.dev/gvisor/runsc/cmd"
-	"gvisor.dev/gvisor/runsc/cmd/sentry/sentrycmd"
 	"gvisor.dev/gvisor/runsc/cmd/util"
-	"gvisor.dev/gvisor/runsc/fsgofer/extension"
+	"gvisor.dev/gvisor/runsc/gofer/fs/extension"
 	"gvisor.dev/gvisor/runsc/specutils"
 
 	"github.com/meshswarm/meshswarm/engine/gvisor/gofer"
 	"github.com/meshswarm/meshswarm/engine/gvisor/sentry"
 )
 
-// Names by which gVisor executes this program (argv[0]).
+// Names by which gVisor executes this program (argv[0]), or finds it in the directory helpers.
 const (
 	commandName = "runsc"
 	goferName   = "runsc-gofer"
 	sentryName  = "gvisor_sentry"
-	// helpers is the directory beside the program where gVisor looks for the sentry. Upstream also has a small program
-	// there that prepares memory for it. Ours would cost more time than it saves, because it is this whole program.
+	// prewarmerName is a program in C that prepares the table of descriptors, and then executes the sentry with its own
+	// arguments. Ours is the sentry at once: a second start of this program would cost more time than that saves.
+	prewarmerName = "gvisor-sentry-prewarmer"
+	// unmounterName is another program in C, which only a build with cgo needs (unmount.go).
+	unmounterName = "gvisor-proc-umounter"
+	// helpers is the directory beside the command where gVisor looks for its other programs.
 	helpers = "gvisor-bin"
 )
 
@@ -46,10 +49,8 @@ func Main() {
 		sentry.PostponeGC()
 		extension.Register(&gofer.Extension{})
 		cli.Run(nil, commands(), nil)
-	}
-	// In a binary with cgo, gVisor executes its parts again, and has /proc unmounted by another process.
-	if len(os.Args) > 1 && os.Args[0] == specutils.ExePath && os.Args[1] == new(sentrycmd.Umount).Name() {
-		cli.Run(nil, commands(), nil)
+	case unmounterName:
+		runUnmounter(os.Args[1:])
 	}
 }
 
@@ -64,6 +65,6 @@ func commands() map[util.SubCommand]string {
 		new(cmd.Delete): "", new(cmd.Events): "", new(cmd.Exec): "", new(cmd.Kill): "", new(cmd.PS): "",
 		new(cmd.Pause): "", new(cmd.Resume): "", run{new(cmd.Run)}: "", new(cmd.State): "",
 		new(cmd.Tar): "", new(cmd.Wait): "", new(cmd.WriteControl): "",
-		new(cmd.Gofer): "", new(sentrycmd.Umount): "",
+		new(cmd.Gofer): "",
 	}
 }

@@ -8,12 +8,14 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/meshswarm/meshswarm/engine/gvisor/sentry"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // self is this process' own program, even if its file was replaced or deleted meanwhile.
 const self = "/proc/self/exe"
+
+// helperNames are this program's names in the directory helpers.
+var helperNames = []string{sentryName, prewarmerName, unmounterName}
 
 // Install makes a directory in dir with this binary under the names that gVisor needs, and returns the path of the
 // runsc command. Each build of meshswarm has its own directory, because only the build that started a container
@@ -31,11 +33,10 @@ func Install(dir string) (command string, err error) {
 	if err := place(info, command); err != nil {
 		return "", fmt.Errorf("install gVisor's parts: %w", err)
 	}
-	if err := linkSentry(command, filepath.Join(build, helpers, sentryName)); err != nil {
-		return "", fmt.Errorf("install gVisor's parts: %w", err)
-	}
-	if err := sentry.InstallFilters(filepath.Join(build, helpers)); err != nil {
-		return "", fmt.Errorf("install gVisor's parts: %w", err)
+	for _, name := range helperNames {
+		if err := link(command, filepath.Join(build, helpers, name)); err != nil {
+			return "", fmt.Errorf("install gVisor's parts: %w", err)
+		}
 	}
 	return command, nil
 }
@@ -73,8 +74,8 @@ func place(info fs.FileInfo, to string) error {
 	return os.Rename(tmp.Name(), to)
 }
 
-// linkSentry gives the command's file a second name, in place of any other file with that name.
-func linkSentry(command, to string) error {
+// link gives the command's file a second name, in place of any other file with that name.
+func link(command, to string) error {
 	want, err := os.Stat(command)
 	if err != nil {
 		return err

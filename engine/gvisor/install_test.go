@@ -30,7 +30,11 @@ func TestInstall(t *testing.T) {
 			if again, err := Install(dir); err != nil || again != command {
 				t.Errorf("a second time: %s, %v", again, err)
 			}
-			for _, part := range []string{commandName, helpers + "/" + sentryName} {
+			parts := []string{commandName}
+			for _, name := range helperNames {
+				parts = append(parts, filepath.Join(helpers, name))
+			}
+			for _, part := range parts {
 				info, err := os.Stat(filepath.Join(filepath.Dir(command), part))
 				if err != nil || info.Size() != program.Size() || info.Mode()&0o100 == 0 ||
 					(!os.SameFile(info, program) && info.Mode()&0o001 == 0) {

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/control/client"
 	"gvisor.dev/gvisor/pkg/control/server"
-	"gvisor.dev/gvisor/runsc/boot"
+	"gvisor.dev/gvisor/runsc/boot/sentryapi"
 	"gvisor.dev/gvisor/runsc/cmd"
 	"gvisor.dev/gvisor/runsc/cmd/util"
 	"gvisor.dev/gvisor/runsc/config"
@@ -75,7 +75,7 @@ type plain struct {
 
 	sentry, gofer child
 	boot          sentry.Plain
-	hints         *boot.PodMountHints
+	hints         *sentryapi.PodMountHints
 	// control is the path of the sentry's socket.
 	control string
 }
@@ -108,7 +108,7 @@ func (c *child) start(log *os.File, keep uint32, args []string, last any) error 
 		return err
 	}
 	c.Args = append(args, string(text))
-	c.Env = []string{"GOGC=off"}
+	c.Env = []string{"GOGC=off", "GODEBUG=containermaxprocs=0,memprofilerate=0"} // as gVisor starts its sentry
 	c.Dir = "/"
 	c.Stderr = log
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
@@ -147,7 +147,7 @@ func (p *plain) run(ctx context.Context, pidFile string) (unix.WaitStatus, error
 	if err := os.WriteFile(pidFile, []byte(strconv.Itoa(p.sentry.Process.Pid)), 0o600); err != nil {
 		return 0, err
 	}
-	if err := p.call(boot.ContMgrRootContainerStart, &p.shim.ID); err != nil {
+	if err := p.call(sentryapi.ContMgrRootContainerStart, &sentryapi.StartRootArgs{CID: p.shim.ID}); err != nil {
 		return 0, err
 	}
 	c, err := p.saveState()
@@ -206,7 +206,6 @@ func (p *plain) start(ctx context.Context) error {
 	}
 	defer ready.Close()
 	p.boot.Ready = p.sentry.give(theirs)
-	p.boot.Memory = sentry.MemoryOf(p.boot.Bundle)
 	args := append(append([]string{sentry.Name}, p.conf.ToFlags()...), sentry.PlainCommand)
 	if err := p.sentry.start(log, 0, args, p.boot); err != nil {
 		return err
@@ -219,7 +218,7 @@ func (p *plain) start(ctx context.Context) error {
 
 // openSentryFiles gives the sentry its configuration, its control socket, and the container's input and output.
 func (p *plain) openSentryFiles() error {
-	spec, err := specutils.OpenSpec(p.boot.Bundle)
+	spec, err := specutils.CopySpec(p.spec)
 	if err != nil {
 		return err
 	}
@@ -282,10 +281,20 @@ func (p *plain) saveState() (*container.Container, error) {
 			ID: id, UID: os.Getuid(), GID: os.Getgid(), ControlSocketPath: p.control, MountHints: p.hints,
 		},
 	}
+
+	// The identities keep gVisor's commands from killing a later process with the same ID.
+	var err error
 	c.Sandbox.Pid.Store(p.sentry.Process.Pid)
+	if c.Sandbox.PidIdentity, err = specutils.ProcessIdentity(p.sentry.Process.Pid); err != nil {
+		return nil, err
+	}
 	if p.gofer.Process != nil {
 		c.GoferPid.Store(p.gofer.Process.Pid)
+		if c.GoferPidIdentity, err = specutils.ProcessIdentity(p.gofer.Process.Pid); err != nil {
+			return nil, err
+		}
 	}
+
 	if err := c.Saver.LockForNew(); err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
-	"gvisor.dev/gvisor/runsc/boot"
+	"gvisor.dev/gvisor/runsc/boot/sentryapi"
 	"gvisor.dev/gvisor/runsc/specutils"
 
 	"github.com/meshswarm/meshswarm/engine/gvisor/gofer"
@@ -23,7 +23,7 @@ func (p *plain) startGofer(log *os.File) (err error) {
 	if err := p.openRoot(); err != nil {
 		return fmt.Errorf("open the container's files: %w", err)
 	}
-	if p.hints, err = boot.NewPodMountHints(p.spec); err != nil {
+	if p.hints, err = sentryapi.NewPodMountHints(p.spec); err != nil {
 		return err
 	}
 	served := gofer.ConfigOf(p.spec)

@@ -94,11 +94,11 @@ func TestRootFSInGVisor(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		at, err := i.DataOffset()
-		if err != nil {
-			t.Fatalf("map %s: %v", name, err)
+		extent, err := i.MapBlocks(0)
+		if err != nil || extent.Inline {
+			t.Fatalf("%s is at %+v (%v), want blocks of its own", name, extent, err)
 		}
-		if got, err := image.BytesAt(at, i.Size()); err != nil || string(got) != want {
+		if got, err := image.BytesAt(extent.ImageOff, i.Size()); err != nil || string(got) != want {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}

@@ -112,7 +112,8 @@ func withOwner(o owners.Owner, r lisafs.SetStatReq) owners.Owner {
 func (f *file) setReal(r lisafs.SetStatReq) error {
 	if f.mount.Real && r.Mask&ownerMask != 0 {
 		o := withOwner(owners.Owner{UID: math.MaxUint32, GID: math.MaxUint32}, r)
-		if err := unix.Fchownat(f.fd, "", int(o.UID), int(o.GID), unix.AT_EMPTY_PATH); err != nil {
+		const flags = unix.AT_EMPTY_PATH | unix.AT_SYMLINK_NOFOLLOW // the seccomp filter allows no others
+		if err := unix.Fchownat(f.fd, "", int(o.UID), int(o.GID), flags); err != nil {
 			return err
 		}
 	}

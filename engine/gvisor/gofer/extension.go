@@ -8,8 +8,8 @@ import (
 	"gvisor.dev/gvisor/pkg/lisafs"
 	"gvisor.dev/gvisor/pkg/seccomp"
 	"gvisor.dev/gvisor/runsc/cmd/sandboxsetup"
-	"gvisor.dev/gvisor/runsc/fsgofer"
-	"gvisor.dev/gvisor/runsc/fsgofer/extension"
+	fsgofer "gvisor.dev/gvisor/runsc/gofer/fs"
+	"gvisor.dev/gvisor/runsc/gofer/fs/extension"
 )
 
 // Annotations of a container whose account has a single user.

@@ -182,16 +182,16 @@ func TestSockets(t *testing.T) {
 	equal(t, "socket", a.shown("s"), "9:9 60")
 	_, err = bound.Accept(ctx)
 	equal(t, "without a client", err, error(unix.EAGAIN))
-	client := must(b.at("s").Connect(ctx, unix.SOCK_STREAM, 0, 0))
+	client := must(b.at("s").Connect(ctx, unix.SOCK_STREAM, 0, 0, nil))
 	must(unix.Write(client, []byte("abc")))
 	equal(t, "bytes", must(unix.Read(must(bound.Accept(ctx)), make([]byte, 9))), 3)
 
-	_, err = without.at("s").Connect(ctx, unix.SOCK_STREAM, 0, 0)
+	_, err = without.at("s").Connect(ctx, unix.SOCK_STREAM, 0, 0, nil)
 	equal(t, "connect without Sockets", err, error(unix.EPERM))
 	_, _, err = without.root.BindAt(ctx, unix.SOCK_STREAM, "other", 0o755, 0, 0)
 	equal(t, "bind without Sockets", err, error(unix.EPERM))
 
-	waiting := must(b.at("s").Connect(ctx, unix.SOCK_STREAM, 0, 0))
+	waiting := must(b.at("s").Connect(ctx, unix.SOCK_STREAM, 0, 0, nil))
 	bound.Close(ctx)
 	polltest.Within(t, 30*time.Second, "the socket is closed", func() bool {
 		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(waiting), Events: unix.POLLIN}}, 0)
@@ -244,7 +244,7 @@ func TestStaysInside(t *testing.T) {
 		_, _ = k.root.LinkAt(ctx, f.ID(), fmt.Sprint("hard", i))
 		_, _ = f.MkdirAt(ctx, "made", 0o700, 0, 0)
 		_, _, _ = f.OpenAt(ctx, unix.O_RDWR|unix.O_TRUNC)
-		_, _ = f.Connect(ctx, unix.SOCK_STREAM, 0, 0)
+		_, _ = f.Connect(ctx, unix.SOCK_STREAM, 0, 0, nil)
 		if _, err := f.GetXattr(ctx, "user.x", 0); err == nil {
 			t.Errorf("file %d has the attribute of the one outside", i)
 		}

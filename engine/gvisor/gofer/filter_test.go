@@ -12,7 +12,7 @@ import (
 	"gvisor.dev/gvisor/pkg/abi/linux"
 	"gvisor.dev/gvisor/pkg/bpf"
 	"gvisor.dev/gvisor/pkg/seccomp"
-	filterconfig "gvisor.dev/gvisor/runsc/fsgofer/filter/config"
+	filterconfig "gvisor.dev/gvisor/runsc/gofer/fs/filter/config"
 )
 
 // The C library's locks pass four arguments to futex, so the filter sees arbitrary values as the other two.

@@ -8,7 +8,7 @@ import (
 	"gvisor.dev/gvisor/pkg/abi/linux"
 	"gvisor.dev/gvisor/pkg/lisafs"
 	"gvisor.dev/gvisor/pkg/unet"
-	"gvisor.dev/gvisor/runsc/fsgofer"
+	fsgofer "gvisor.dev/gvisor/runsc/gofer/fs"
 
 	"github.com/meshswarm/meshswarm/engine/owners"
 )
@@ -85,14 +85,16 @@ func serve(c Config, confine func(sockets bool) error) error {
 	return nil
 }
 
-// mount is a lisafs.ConnectionImpl. It supports the messages that gVisor's own does.
+// mount is a lisafs.ConnectionImpl. It supports the messages that gVisor's own does without privileges.
 type mount struct {
 	lisafs.ConnectionImpl
 	*server
 	config Mount
 }
 
-func (s *server) mount(m Mount) *mount { return &mount{fsgofer.NewConnectionImpl(nil), s, m} }
+func (s *server) mount(m Mount) *mount {
+	return &mount{fsgofer.NewConnectionImpl(&fsgofer.Config{}), s, m}
+}
 
 // Mount implements lisafs.ConnectionImpl.
 func (m *mount) Mount(c *lisafs.Connection, node *lisafs.Node) (*lisafs.ControlFD, lisafs.Statx, int, error) {

@@ -37,6 +37,11 @@ func (f *file) ConnectWithCreds(kind uint32, _ lisafs.UID, _ lisafs.GID) (int, e
 	return f.Connect(kind)
 }
 
+// ConnectWithGroups implements lisafs.ControlFDImpl, like ConnectWithCreds.
+func (f *file) ConnectWithGroups(kind uint32, _ lisafs.UID, _ lisafs.GID, _ []lisafs.GID) (int, error) {
+	return f.Connect(kind)
+}
+
 // BindAt implements lisafs.ControlFDImpl.
 func (f *file) BindAt(
 	name string, kind uint32, mode linux.FileMode, uid lisafs.UID, gid lisafs.GID,
@@ -85,20 +90,13 @@ func (b *boundSocket) FD() *lisafs.BoundSocketFD { return &b.BoundSocketFD }
 // Close implements lisafs.BoundSocketFDImpl.
 func (b *boundSocket) Close() { _ = unix.Close(b.fd) }
 
-// release drops the reference that lisafs takes for Listen and Accept and never drops. Otherwise the socket would go on
-// listening after the task has closed it. It needs a goroutine, because dropping the last reference takes a lock that
-// the handler holds. TestSockets fails if gVisor begins to drop the reference too.
-func (b *boundSocket) release() { go b.DecRef(nil) } //nolint:staticcheck // lisafs uses no context
-
 // Listen implements lisafs.BoundSocketFDImpl.
 func (b *boundSocket) Listen(backlog int32) error {
-	defer b.release()
 	return unix.Listen(b.fd, int(backlog))
 }
 
 // Accept implements lisafs.BoundSocketFDImpl. It hides the peer's address, which is a path on the machine.
 func (b *boundSocket) Accept() (int, string, error) {
-	defer b.release()
 	fd, _, err := unix.Accept4(b.fd, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 	return fd, "", err
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/atomicbitops"
+	"gvisor.dev/gvisor/pkg/context"
 	"gvisor.dev/gvisor/pkg/seccomp"
 	"gvisor.dev/gvisor/pkg/sentry/fsimpl/gofer"
 	"gvisor.dev/gvisor/pkg/sentry/fsimpl/lock"
@@ -24,7 +25,7 @@ import (
 var allowedSyscalls seccomp.SyscallRules
 
 //go:linkname insert gvisor.dev/gvisor/pkg/sentry/fsimpl/lock.(*LockSet).lock
-func insert(_ *lock.LockSet, owner lock.UniqueID, pid int32, _ lock.LockType, _ lock.LockRange, ofd bool) error
+func insert(_ *lock.LockSet, owner lock.UniqueID, pid int32, _ lock.LockType, _ lock.LockRange) error
 
 // The sentry's seccomp filter is compiled from these rules, either in advance by the engine or by the sentry itself.
 func init() {
@@ -98,12 +99,9 @@ func findTable(locks *vfs.FileLocks, dentry any, flock bool) *table {
 	if t := tables[key].Value(); t != nil {
 		return t
 	}
-	t := &table{flock: flock, fd: -1, inner: field[lock.Locks](locks, "posix")}
-	if flock {
-		t.inner = field[lock.Locks](locks, "bsd")
-	}
+	t := &table{flock: flock, fd: -1, inner: innerTable(locks, flock)}
 	t.mu = field[gsync.Mutex](t.inner, "mu")
-	t.set = field[lock.LockSet](t.inner, "locks")
+	t.set = *field[*lock.LockSet](t.inner, "locks")
 	t.queue = field[waiter.Queue](t.inner, "blockedQueue")
 	t.handles = handles{
 		mu:    field[gsync.RWMutex](dentry, "inode", "handleMu"),
@@ -119,6 +117,23 @@ func findTable(locks *vfs.FileLocks, dentry any, flock bool) *table {
 		delete(tables, key)
 	}, key)
 	return t
+}
+
+// innerTable returns gVisor's table for flock or that for fcntl. gVisor allocates each level of them at the first
+// request, so this requests locks of no bytes, which neither fail nor lock anything.
+func innerTable(locks *vfs.FileLocks, flock bool) *lock.Locks {
+	ctx, noBytes := context.Background(), lock.LockRange{}
+	_ = locks.LockPOSIX(ctx, nil, 0, lock.ReadLock, noBytes, nonblocking)
+
+	pointer := reflect.ValueOf(locks).Elem().FieldByName("locks") // an atomic.Pointer
+	both := reflect.NewAt(pointer.Type(), pointer.Addr().UnsafePointer()).MethodByName("Load").Call(nil)[0].Interface()
+	if !flock {
+		return field[lock.Locks](both, "posix")
+	}
+
+	inner := field[lock.Locks](both, "bsd")
+	_ = inner.LockRegion(ctx, nil, 0, lock.ReadLock, noBytes, nonblocking)
+	return inner
 }
 
 // releaseAtClose makes gVisor release a file's flock when its last descriptor is closed.

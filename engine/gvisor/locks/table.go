@@ -110,7 +110,7 @@ func (t *table) take(r request) error {
 	}
 	// Given a whole range, gVisor leaves a part of it unlocked if the owner has a lock in its middle.
 	for s := range t.union(r.LockRange) {
-		_ = insert(t.set, r.owner, r.pid, kind, s.LockRange, r.pid < 0) // fails only for a conflict
+		_ = insert(t.set, r.owner, r.pid, kind, s.LockRange) // fails only for a conflict
 	}
 	t.set.MergeInsideRange(r.LockRange)
 	t.set.MergeOutsideRange(r.LockRange)

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"reflect"
 	"runtime/debug"
-	"strconv"
 
 	"github.com/google/subcommands"
 	"github.com/opencontainers/runtime-spec/specs-go"
@@ -39,8 +37,8 @@ const PlainCommand = "plain"
 // descriptors.
 type Plain struct {
 	ID, Bundle string
-	// Spec is the OCI configuration, and Control a bound socket for gVisor's commands. A byte is written to Ready when
-	// that listens.
+	// Spec is the OCI configuration, and Control a listening socket for gVisor's commands. A byte is written to Ready
+	// when the sentry answers there.
 	Spec, Control, Ready int
 	Stdio                []int
 	// Mounts describe the root file system and the mounts. Lower holds the image, and a connection to the gofer for
@@ -49,16 +47,7 @@ type Plain struct {
 	Mounts        []specutils.GoferMountConf
 	Lower, Stores []int
 	Written       int
-	// Memory is how many bytes the container sees; zero: the machine's.
-	Memory  uint64
-	Network tasknet.Config
-}
-
-// MemoryOf returns the content of a bundle's MemoryFile, or zero.
-func MemoryOf(bundle string) uint64 {
-	text, _ := os.ReadFile(filepath.Join(bundle, MemoryFile))
-	n, _ := strconv.ParseUint(string(text), 10, 64)
-	return n
+	Network       tasknet.Config
 }
 
 // plainBoot is gVisor's command boot, without its chroot and with the network of package tasknet.
@@ -91,6 +80,7 @@ func (plainBoot) Execute(_ context.Context, f *flag.FlagSet, args ...any) subcom
 		}
 	}
 	_ = metric.Initialize() // fails only the second time
+	l.StartControlServer()
 	if _, err := unix.Write(p.Ready, []byte{0}); err != nil {
 		return subcommands.ExitFailure // nobody waits for this container
 	}
@@ -112,7 +102,7 @@ func (p Plain) load(conf *config.Config) (*loader.Loader, error) {
 	cpuid.Initialize()
 	file := os.NewFile(uintptr(p.Spec), "spec")
 	defer file.Close()
-	spec, err := specutils.ReadSpecFromFile(p.Bundle, file, conf)
+	spec, err := specutils.ReadSpecFromFile(p.Bundle, file, specutils.SpecOpts{Conf: conf})
 	if err != nil {
 		return nil, err
 	}
@@ -123,12 +113,12 @@ func (p Plain) load(conf *config.Config) (*loader.Loader, error) {
 	args := loader.Args{
 		ID: p.ID, Spec: spec, Conf: conf, ControllerFD: p.Control, StdioFDs: p.Stdio,
 		GoferMountConfs: p.Mounts, GoferFDs: p.Lower, GoferFilestoreFDs: p.Stores, RootfsUpperTarFD: p.Written,
-		TotalMem: machine.Totalram, TotalHostMem: machine.Totalram,
-		Device: fd.New(-1), PinRingFD: -1, DevGoferFD: -1, ExecFD: -1, PodInitConfigFD: -1,
+		TotalMem: machine.Totalram,
+		Device:   fd.New(-1), CPUDMALatencyFD: -1, ProcSelfFD: -1, DevGoferFD: -1, ExecFD: -1, PodInitConfigFD: -1,
 		NvidiaHostSettings: &nvconf.HostSettings{}, StartupTimer: starttime.Timer("boot"),
 	}
-	if p.Memory > 0 {
-		args.TotalMem = p.Memory
+	if r := spec.Linux.Resources; r != nil && r.Memory != nil && r.Memory.Limit != nil {
+		args.TotalMem = min(args.TotalMem, uint64(*r.Memory.Limit))
 	}
 	args.HostTHP.ShmemEnabled, _ = hostmm.ReadTransparentHugepageEnum("shmem_enabled") // gVisor does without
 	args.HostTHP.Defrag, _ = hostmm.ReadTransparentHugepageEnum("defrag")

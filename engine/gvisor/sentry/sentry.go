@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/subcommands"
+	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/sentry/seccheck"
 	"gvisor.dev/gvisor/runsc/cli"
 	"gvisor.dev/gvisor/runsc/cmd/sentry/sentrycmd"
@@ -28,9 +29,6 @@ const (
 	GoferName = "runsc-plain-gofer"
 )
 
-// MemoryFile, in a bundle, has the number of bytes that the container sees as the machine's memory.
-const MemoryFile = "memory"
-
 // Main runs the sentry if this process was started as one, and does not return then.
 func Main() {
 	if len(os.Args) == 2 && os.Args[0] == GoferName {
@@ -40,9 +38,6 @@ func Main() {
 		return
 	}
 	PostponeGC()
-	if program, err := os.Executable(); err == nil {
-		loadFilters(filepath.Dir(program))
-	}
 	locks.Share()
 	seccheck.Initialize() // now, while the gofer is still starting: gVisor would wait for that first
 	cli.Run(nil, map[util.SubCommand]string{boot{new(sentrycmd.Boot)}: "", plainBoot{}: ""}, nil)
@@ -52,9 +47,11 @@ type boot struct{ *sentrycmd.Boot }
 
 // Execute implements subcommands.Command.
 func (b boot) Execute(ctx context.Context, f *flag.FlagSet, args ...any) subcommands.ExitStatus {
-	// gVisor itself takes the limit only from a control group that it has made.
-	if limit, err := os.ReadFile(filepath.Join(f.Lookup("bundle").Value.String(), MemoryFile)); err == nil {
-		_ = f.Set("total-memory", string(limit))
+	// gVisor starts this process as its prewarmer, which would close this descriptor of the sentry's program. A sentry
+	// that has executed itself again has its root already, and may use the number for something else.
+	const programFD = 3
+	if f.Lookup("setup-root").Value.String() == "true" {
+		_ = unix.Close(programFD)
 	}
 	return b.Boot.Execute(ctx, f, args...)
 }

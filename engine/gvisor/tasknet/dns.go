@@ -55,7 +55,7 @@ func (n *Network) openDNS(p tcpip.TransportProtocolNumber, q *waiter.Queue) (tcp
 	}
 	e.SocketOptions().SetReuseAddress(true)
 	e.SocketOptions().SetReusePort(true)
-	return e, e.Bind(tcpip.FullAddress{Addr: tcpip.AddrFrom4(netip.MustParseAddr(sandbox.DNSAddr).As4()), Port: 53})
+	return e, e.Bind(tcpip.FullAddress{Addr: netip.MustParseAddr(sandbox.DNSAddr), Port: 53})
 }
 
 // ask sends a client's query to the node.

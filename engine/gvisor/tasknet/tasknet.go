@@ -96,17 +96,16 @@ func (n *Network) addDevice(id tcpip.NICID, e stack.LinkEndpoint, d sandbox.Devi
 	}
 	var routes []tcpip.Route
 	for _, p := range d.Addrs {
-		address := tcpip.ProtocolAddress{Protocol: protocol(p.Addr()), AddressWithPrefix: withPrefix(p)}
+		address := tcpip.ProtocolAddress{Protocol: protocol(p.Addr()), AddressWithPrefix: p}
 		if err := n.stack.AddProtocolAddress(id, address, stack.AddressProperties{}); err != nil {
 			return nil, fmt.Errorf("give %s the address %s: %s", d.Name, p, err)
 		}
 	}
 	for _, p := range slices.Concat(d.Addrs, d.Subnets) {
-		routes = append(routes, tcpip.Route{Destination: withPrefix(p).Subnet(), NIC: id})
+		routes = append(routes, tcpip.Route{Destination: p.Masked(), NIC: id})
 	}
 	for _, g := range d.Gateways {
-		all := withPrefix(netip.PrefixFrom(g, 0))
-		routes = append(routes, tcpip.Route{Destination: all.Subnet(), Gateway: all.Address, NIC: id})
+		routes = append(routes, tcpip.Route{Destination: netip.PrefixFrom(g, 0).Masked(), Gateway: g, NIC: id})
 	}
 	return routes, nil
 }
@@ -118,10 +117,6 @@ func protocol(a netip.Addr) tcpip.NetworkProtocolNumber {
 	return header.IPv6ProtocolNumber
 }
 
-func withPrefix(p netip.Prefix) tcpip.AddressWithPrefix {
-	return tcpip.AddressWithPrefix{Address: tcpip.AddrFromSlice(p.Addr().AsSlice()), PrefixLen: p.Bits()}
-}
-
 // endpoints returns the TCP endpoints by their addresses. The stack registers a dual-stack socket twice.
 func (n *Network) endpoints() map[sandbox.Socket]*tcp.Endpoint {
 	all := map[sandbox.Socket]*tcp.Endpoint{}
@@ -131,17 +126,16 @@ func (n *Network) endpoints() map[sandbox.Socket]*tcp.Endpoint {
 			continue
 		}
 		info := c.Info().(*stack.TransportEndpointInfo)
-		at := func(a tcpip.Address, port uint16) netip.AddrPort {
-			ip, ok := netip.AddrFromSlice(a.AsSlice())
-			if !ok && info.NetProto == header.IPv4ProtocolNumber {
+		at := func(a netip.AddrPort) netip.AddrPort {
+			ip := a.Addr()
+			if !ip.IsValid() && info.NetProto == header.IPv4ProtocolNumber {
 				ip = netip.IPv4Unspecified()
-			} else if !ok {
+			} else if !ip.IsValid() {
 				ip = netip.IPv6Unspecified()
 			}
-			return netip.AddrPortFrom(ip.Unmap(), port)
+			return netip.AddrPortFrom(ip.Unmap(), a.Port())
 		}
-		id := info.ID
-		all[sandbox.Socket{Local: at(id.LocalAddress, id.LocalPort), Remote: at(id.RemoteAddress, id.RemotePort)}] = c
+		all[sandbox.Socket{Local: at(info.ID.Local), Remote: at(info.ID.Remote)}] = c
 	}
 	return all
 }
@@ -162,7 +156,7 @@ func (n *Network) TCPSockets() (all []sandbox.TCPSocket) {
 func (n *Network) DialLoopback(ctx context.Context, port uint16) (net.Conn, error) {
 	var first error
 	for _, a := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
-		to := tcpip.FullAddress{Addr: tcpip.AddrFromSlice(a.AsSlice()), Port: port}
+		to := tcpip.FullAddress{Addr: a, Port: port}
 		c, err := gonet.DialContextTCP(ctx, n.stack, to, protocol(a))
 		if err == nil {
 			return c, nil

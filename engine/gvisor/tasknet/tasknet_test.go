@@ -117,7 +117,7 @@ func (w world) peer(t *testing.T) *Network {
 }
 
 func full(a netip.Addr, port uint16) tcpip.FullAddress {
-	return tcpip.FullAddress{Addr: tcpip.AddrFromSlice(a.AsSlice()), Port: port}
+	return tcpip.FullAddress{Addr: a, Port: port}
 }
 
 // connect returns both ends of a connection from the peer to the task.
@@ -209,7 +209,7 @@ func TestWatchSeesAClosedWindow(t *testing.T) {
 	for _, window := range []uint16{1000, 0, 1000} {
 		ip := header.IPv4(make([]byte, header.IPv4MinimumSize+header.TCPMinimumSize))
 		ip.Encode(&header.IPv4Fields{TotalLength: uint16(len(ip)), TTL: 64, Protocol: uint8(header.TCPProtocolNumber),
-			SrcAddr: tcpip.AddrFrom4(peer4.As4()), DstAddr: tcpip.AddrFrom4(task4.As4())})
+			SrcAddr: peer4, DstAddr: task4})
 		header.TCP(ip.Payload()).Encode(&header.TCPFields{SrcPort: 1, DstPort: 80, AckNum: 100,
 			DataOffset: header.TCPMinimumSize, Flags: header.TCPFlagAck, WindowSize: window})
 		w.received(ip)

@@ -28,7 +28,7 @@ func isGVisor(args []string) bool {
 	if len(args) == 0 {
 		return false
 	}
-	return hasPrefix(baseName(args[0]), "runsc") || slices.Contains(args[1:], "umount")
+	return hasPrefix(baseName(args[0]), "runsc") || args[0] == "gvisor-proc-umounter"
 }
 
 func hasPrefix(s, prefix string) bool { return len(s) >= len(prefix) && s[:len(prefix)] == prefix }

@@ -47,7 +47,7 @@ func TestIsGVisor(t *testing.T) {
 		"runsc-sandbox boot":                   true,
 		"runsc-gofer gofer":                    true,
 		"runsc-plain-gofer {}":                 true,
-		"/proc/self/exe umount /proc":          true,
+		"gvisor-proc-umounter /proc":           true,
 		"/opt/runsc/meshswarm ps":              false,
 		"meshswarm up --oci-runtime runsc":     false,
 		"":                                     false,
