@@ -116,7 +116,7 @@ func (ip *ipStack) configureTCP() error {
 	// unacknowledged. If the probe is lost then, nothing is ever sent again.
 	recovery := tcpip.TCPRecovery(0)
 	// gVisor delays acknowledgements as Linux does, so a task that writes header and body apart with Nagle's algorithm
-	// would wait 40 ms in every response. delayedAcks learns that at the first one.
+	// would wait 40 ms in every response. delayedAcks leaves such connections alone.
 	delay := tcpip.TCPDelayedACKEnabled(false)
 
 	options := []tcpip.SettableTransportProtocolOption{&sack, &send, &receive, &moderate, &wait, &recovery, &delay}

@@ -19,8 +19,8 @@ const (
 	minAckScore, maxAckScore = 8, 16
 )
 
-// delayedAcks saves the bare acknowledgements of busy connections, to this node's tasks and to other nodes. gVisor
-// acknowledges each response at once, although the next request would do that a moment later.
+// delayedAcks saves the bare acknowledgements of busy connections, to this node's tasks and to other nodes: the next
+// request acknowledges a response a moment later anyway.
 //
 // A task that uses Nagle's algorithm may need the acknowledgement to send the rest of its response. So an
 // acknowledgement is delayed only if the connection's recent responses were each acknowledged in one piece, and

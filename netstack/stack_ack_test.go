@@ -86,3 +86,35 @@ func scriptedSegment(step byte, ack uint32, from, to netip.Addr) *stack.PacketBu
 	copy(pb.NetworkHeader().Push(header.IPv4MinimumSize), ip)
 	return pb
 }
+
+// A task that writes header and body apart, with Nagle's algorithm, needs an acknowledgement between them. It gets that
+// at once, whereas gVisor's own delay would add 40 ms to each response.
+func TestResponseInTwoParts(t *testing.T) {
+	oneProcessor(t)
+	w := newStackWire(t, wireIPv4)
+	defer w.close()
+	conns := w.connectPlain()
+	node, task := conns[0], conns[1]
+	task.ep.SocketOptions().SetDelayOption(true)
+
+	receive := func(c *stackConn, size int) {
+		for size > 0 && w.step() {
+			n, _ := c.tryRead(make([]byte, size))
+			size -= n
+		}
+	}
+
+	for i := range 4 * maxAckScore {
+		began := w.clock.Elapsed()
+		_, _ = node.Write([]byte("request"))
+		receive(task, len("request"))
+		_, _ = task.Write([]byte("header"))
+		_, _ = task.Write([]byte("body"))
+		receive(node, len("headerbody"))
+
+		const twoRoundTrips = 4 * time.Millisecond
+		if took := w.clock.Elapsed() - began; took != twoRoundTrips {
+			t.Fatalf("response %d took %s, want %s", i, took, twoRoundTrips)
+		}
+	}
+}

@@ -95,18 +95,22 @@ func loseTwice() func(header.TCP) bool {
 //
 //test:tags unraced
 func TestLineIsFilled(t *testing.T) {
+	// With a short queue the window grows slowly, so a short run would only show where slow start has happened to end.
+	const short, long = 2 * time.Second, 8 * time.Second
+
 	oneProcessor(t)
 	for name, tc := range map[string]struct {
 		line     testLine
 		share    float64
 		mostDrop float64
+		span     time.Duration
 	}{
-		"no loss":                  {testLine{queue: lineRTT}, 0.9, 0.01},
-		"0.1 % lost":               {testLine{queue: lineRTT, loss: 0.001}, 0.85, 0.01},
-		"1 % lost":                 {testLine{queue: lineRTT, loss: 0.01}, 0.8, 0.01},
-		"a retransmission is lost": {testLine{queue: lineRTT, lose: loseTwice()}, 0.85, 0.01},
-		"5 % lost, relayed":        {testLine{queue: 10 * lineRTT, loss: 0.05, relayed: true}, 0.8, 0.01},
-		"a queue of 2 ms":          {testLine{queue: 2 * time.Millisecond}, 0.45, 0.05},
+		"no loss":                  {testLine{queue: lineRTT}, 0.9, 0.01, short},
+		"0.1 % lost":               {testLine{queue: lineRTT, loss: 0.001}, 0.85, 0.01, short},
+		"1 % lost":                 {testLine{queue: lineRTT, loss: 0.01}, 0.8, 0.01, short},
+		"a retransmission is lost": {testLine{queue: lineRTT, lose: loseTwice()}, 0.85, 0.01, short},
+		"5 % lost, relayed":        {testLine{queue: 10 * lineRTT, loss: 0.05, relayed: true}, 0.8, 0.01, short},
+		"a queue of 2 ms":          {testLine{queue: 2 * time.Millisecond}, 0.6, 0.05, long},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newStackWire(t, wireIPv4)
@@ -114,7 +118,7 @@ func TestLineIsFilled(t *testing.T) {
 			tc.line.lay(w)
 			c := w.connect()
 			w.clock.AfterFunc(time.Second, func() { tc.line.sent, tc.line.dropped = 0, 0 })
-			share, drop := sendFor(w, 2*time.Second, c)[0], float64(tc.line.dropped)/float64(tc.line.sent)
+			share, drop := sendFor(w, tc.span, c)[0], float64(tc.line.dropped)/float64(tc.line.sent)
 			t.Logf("%.2f of the line, %.3f dropped by its queue, %d timeouts", share, drop, timeouts(c[0]))
 			if share < tc.share || drop > tc.mostDrop || (tc.line.queue >= lineRTT && timeouts(c[0]) > 0) {
 				t.Errorf("want at least %.2f, at most %.3f, and no timeout with a long queue", tc.share, tc.mostDrop)

@@ -67,7 +67,7 @@ func TestStackUnderLoss(t *testing.T) {
 // starts at a seed that is known to show it; about one in 500 and one in 2,000 do.
 func TestStackUnderLossFindsStalls(t *testing.T) {
 	oneProcessor(t)
-	for name, first := range map[string]uint64{"rack": 1131, "shrunk": 460} {
+	for name, first := range map[string]uint64{"rack": 2506, "shrunk": 487} {
 		t.Run(name, func(t *testing.T) {
 			for seed := first; seed < first+20000; seed++ {
 				err := runUnderLoss(t, seed, stackFlaws[name])

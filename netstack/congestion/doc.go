@@ -7,8 +7,8 @@
 //
 // gVisor has no interface for congestion control. endpoint.go reaches the sender's state through unexported fields, and
 // changes it after each received segment, on gVisor's goroutine and under the endpoint's lock. Sending, timers and
-// retransmissions stay gVisor's. The tests fail if a new version has renamed a field. Unacknowledged and Muted use
-// the same fields for other connections.
+// retransmissions stay gVisor's. The tests fail if a new version has renamed a field. Unacknowledged, AnnounceWindow
+// and Muted use the same fields for other connections.
 //
 // The package starts no goroutines. netstack's TestLineIsFilled runs it in real stacks.
 package congestion
