@@ -3,7 +3,6 @@ package command
 import (
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/cli/cli/config"
-	"github.com/docker/cli/opts"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -16,7 +15,7 @@ type ListFlags struct {
 	NoTrunc   bool
 	NoResolve bool
 	Format    string
-	Filter    opts.FilterOpt
+	Filter    flags.FilterOption
 }
 
 // FormatUsage is the help of --format for commands that print tables.
@@ -24,7 +23,7 @@ const FormatUsage = `Format the output: "table", "table TEMPLATE", "json" or a G
 
 // Flags declares --filter, --format and --quiet. The parameter is the help text of --quiet.
 func (f *ListFlags) Flags(quiet string) []cli.Flag {
-	f.Filter = opts.NewFilterOpt()
+	f.Filter = flags.NewFilterOption()
 	return []cli.Flag{
 		flags.Var(&f.Filter, "filter,f", "Filter the output (key=value)"),
 		flags.String(&f.Format, "format", FormatUsage),

@@ -33,7 +33,7 @@ func loginsFor(p *command.Program, b *compose.Build, c *buildContext) map[string
 	logins := map[string]registry.AuthConfig{}
 	for server, login := range saved {
 		if key := registryKey(server); isNeeded(key) {
-			logins[key] = registry.AuthConfig(login)
+			logins[key] = apiLogin(login)
 		}
 	}
 	return logins

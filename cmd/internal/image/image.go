@@ -20,6 +20,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/jsonmessage"
 	"github.com/docker/go-units"
+	mobyimage "github.com/moby/moby/api/types/image"
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 
@@ -75,9 +76,21 @@ func listCommand(p *command.Program) *cli.Command {
 					Output: p.Out, Format: formatter.NewImageFormat(format, list.Quiet, digests), Trunc: !list.NoTrunc,
 				},
 				Digest: digests,
-			}, images)
+			}, imageRows(images))
 		}),
 	}
+}
+
+// imageRows converts images to the type that docker/cli's formatter takes, with the fields that it shows.
+func imageRows(images []image.Summary) []mobyimage.Summary {
+	rows := make([]mobyimage.Summary, len(images))
+	for i, m := range images {
+		rows[i] = mobyimage.Summary{
+			ID: m.ID, RepoTags: m.RepoTags, RepoDigests: m.RepoDigests, Created: m.Created,
+			Size: m.Size, SharedSize: m.SharedSize, Containers: m.Containers,
+		}
+	}
+	return rows
 }
 
 func inspectCommand(p *command.Program) *cli.Command {
@@ -346,7 +359,7 @@ func printRemoved(p *command.Program, images []image.DeleteResponse) {
 
 func pruneCommand(p *command.Program) *cli.Command {
 	var all, force bool
-	filter := opts.NewFilterOpt()
+	filter := flags.NewFilterOption()
 	return &cli.Command{
 		Name: "prune", Usage: "Delete the node's images that nothing needs",
 		Description: "It keeps every image that a container, a service or a deploy in the history needs.\n" +
@@ -366,7 +379,7 @@ func pruneCommand(p *command.Program) *cli.Command {
 					return err
 				}
 			}
-			f := filter.Value().Clone()
+			f := filter.Value()
 			f.Add("dangling", fmt.Sprint(!all))
 			got, err := node.ImagesPrune(c.Context, f)
 			if err != nil {

@@ -146,10 +146,15 @@ func RegistryAuth(image string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("credentials for %s: %w", key, err)
 	}
-	return registry.EncodeAuthConfig(registry.AuthConfig{
-		Username: auth.Username, Password: auth.Password, Auth: auth.Auth, ServerAddress: auth.ServerAddress,
-		IdentityToken: auth.IdentityToken, RegistryToken: auth.RegistryToken,
-	})
+	return registry.EncodeAuthConfig(apiLogin(auth))
+}
+
+// apiLogin converts a saved login to the type of Docker's API.
+func apiLogin(saved types.AuthConfig) registry.AuthConfig {
+	return registry.AuthConfig{
+		Username: saved.Username, Password: saved.Password, Auth: saved.Auth, ServerAddress: saved.ServerAddress,
+		IdentityToken: saved.IdentityToken, RegistryToken: saved.RegistryToken,
+	}
 }
 
 // SavedLogin is RegistryAuth for a command that can do without a login. It returns "" if there is none, or if it cannot

@@ -309,7 +309,7 @@ func removeCommand(p *command.Program) *cli.Command {
 
 func pruneCommand(p *command.Program) *cli.Command {
 	var force bool
-	filter := opts.NewFilterOpt()
+	filter := flags.NewFilterOption()
 	return &cli.Command{
 		Name: "prune", Usage: "Delete unused networks",
 		Flags: []cli.Flag{

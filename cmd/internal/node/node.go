@@ -206,7 +206,7 @@ func nodeTasks(ctx context.Context, node *client.Client, list *command.ListFlags
 	if err != nil {
 		return nil, err
 	}
-	filter := list.Filter.Value().Clone()
+	filter := list.Filter.Value()
 	filter.Add("node", found.ID)
 	return node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
 }

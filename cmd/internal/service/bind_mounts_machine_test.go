@@ -4,10 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/docker/cli/opts"
-
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
 
 func TestMountFlagOnALaptop(t *testing.T) {
@@ -21,7 +20,7 @@ func TestMountFlagOnALaptop(t *testing.T) {
 		{"linux", "./data", "is not sent to the swarm", ""},
 		{"linux", "/var/log", "", ""},
 	} {
-		var flag opts.MountOpt
+		var flag flags.MountOption
 		if err := flag.Set("type=bind,target=/data,source=" + c.source); err != nil {
 			t.Fatal(err)
 		}

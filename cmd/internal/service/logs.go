@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command/formatter"
-	"github.com/docker/cli/cli/command/idresolver"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
@@ -214,11 +214,11 @@ func serviceLogs(ctx context.Context, p *command.Program, node *client.Client, o
 		_, err = stdcopy.StdCopy(stdout, stderr, body)
 	default:
 		names := &taskNames{
-			node:     node,
-			o:        o,
-			width:    source.width,
-			resolver: idresolver.New(node, o.noResolve),
-			cache:    map[logOrigin]string{},
+			node:  node,
+			o:     o,
+			width: source.width,
+			byID:  map[string]string{},
+			cache: map[logOrigin]string{},
 		}
 		_, err = stdcopy.StdCopy(&logWriter{ctx, o, names, stdout}, &logWriter{ctx, o, names, stderr}, body)
 	}
@@ -274,25 +274,26 @@ type logOrigin struct{ node, service, task string }
 
 // taskNames returns a name such as "web.1.abc@node1" for an origin, and caches it.
 type taskNames struct {
-	node     *client.Client
-	o        *logsOptions
-	width    int
-	resolver *idresolver.IDResolver
-	cache    map[logOrigin]string
+	node  *client.Client
+	o     *logsOptions
+	width int
+	byID  map[string]string // the names of nodes and services
+	cache map[logOrigin]string
 }
 
 func (n *taskNames) name(ctx context.Context, from logOrigin) (string, error) {
 	if name, ok := n.cache[from]; ok {
 		return name, nil
 	}
-	host, err := n.resolver.Resolve(ctx, swarm.Node{}, from.node)
-	if err != nil {
-		return "", err
-	}
-	service, err := n.resolver.Resolve(ctx, swarm.Service{}, from.service)
-	if err != nil {
-		return "", err
-	}
+
+	host := n.resolve(from.node, func() string {
+		node, _, _ := n.node.NodeInspectWithRaw(ctx, from.node)
+		return cmp.Or(node.Spec.Name, node.Description.Hostname)
+	})
+	service := n.resolve(from.service, func() string {
+		service, _, _ := n.node.ServiceInspectWithRaw(ctx, from.service, swarm.ServiceInspectOptions{})
+		return service.Spec.Name
+	})
 	task, _, err := n.node.TaskInspectWithRaw(ctx, from.task)
 	if err != nil {
 		return "", err
@@ -311,6 +312,18 @@ func (n *taskNames) name(ctx context.Context, from logOrigin) (string, error) {
 	name += "@" + host + strings.Repeat(" ", max(0, n.width-digits(task.Slot)))
 	n.cache[from] = name
 	return name, nil
+}
+
+// resolve returns the name for an ID, which it looks up only once. It returns the ID with --no-resolve, and if lookUp
+// finds no name, as for a node that has been removed.
+func (n *taskNames) resolve(id string, lookUp func() string) string {
+	if n.o.noResolve {
+		return id
+	}
+	if n.byID[id] == "" {
+		n.byID[id] = cmp.Or(lookUp(), id)
+	}
+	return n.byID[id]
 }
 
 // logWriter formats lines "[time ]details line" for users. stdcopy passes it one line per Write.

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/docker/cli/opts"
-	"github.com/docker/cli/opts/swarmopts"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -39,11 +38,11 @@ type serviceOptions struct {
 	maxPerNode                 uint64
 	sysctls, capAdd, capDrop   opts.ListOpts
 	ulimits                    opts.UlimitOpt
-	mounts                     opts.MountOpt
+	mounts                     flags.MountOption
 	networks                   opts.NetworkOpt
-	secrets                    swarmopts.SecretOpt
+	secrets                    flags.SecretOption
 	secretEnv                  opts.ListOpts
-	configs                    swarmopts.ConfigOpt
+	configs                    flags.ConfigOption
 	publish                    publishOption
 	web                        opts.ListOpts
 	endpointMode               string

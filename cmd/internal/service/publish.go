@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/docker/cli/opts/swarmopts"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/portrange"
@@ -22,7 +22,7 @@ import (
 // publishOption parses --publish. Unlike with the docker command, a port of a service may have an address, as with
 // docker run: 127.0.0.1:5432:5432, or host_ip=127.0.0.1 in the long form.
 type publishOption struct {
-	swarmopts.PortOpt
+	ports []swarm.PortConfig
 	addrs map[string][]string // the addresses of ports, by their service label
 	known map[swarm.PortConfig]bool
 }
@@ -44,9 +44,7 @@ func (o *publishOption) Set(text string) error {
 		isKnown := o.known[p]
 		o.known[p] = true
 		if len(addrs) == 0 {
-			if err := o.PortOpt.Set(longForm(p)); err != nil {
-				return err
-			}
+			o.ports = append(o.ports, p)
 			continue
 		}
 		label := publishLabel(p)
@@ -62,12 +60,25 @@ func (o *publishOption) Set(text string) error {
 			o.addrs = map[string][]string{}
 		}
 		o.addrs[label] = addrs
-		if err := o.PortOpt.Set(longForm(p)); err != nil {
-			return err
-		}
+		o.ports = append(o.ports, p)
 	}
 	return nil
 }
+
+// String implements value.
+func (o *publishOption) String() string {
+	texts := make([]string, len(o.ports))
+	for i, p := range o.ports {
+		texts[i] = fmt.Sprintf("%d:%d/%s/%s", p.PublishedPort, p.TargetPort, p.Protocol, p.PublishMode)
+	}
+	return strings.Join(texts, ", ")
+}
+
+// Type implements value.
+func (*publishOption) Type() string { return "port" }
+
+// Value returns the ports, in the order of the flags.
+func (o *publishOption) Value() []swarm.PortConfig { return o.ports }
 
 // longRanges finds the fields of the long form that have a range.
 var longRanges = lazyregexp.New(`(?i)\b(published|target)=(\d+)-(\d+)\b`)
@@ -75,31 +86,26 @@ var longRanges = lazyregexp.New(`(?i)\b(published|target)=(\d+)-(\d+)\b`)
 // parsePorts returns the ports of a value without addresses, in ascending order. Unlike with the docker command, the
 // long form may have ranges, because only that form has a mode: published=5000-5999,target=5000-5999,mode=host.
 func parsePorts(text string) ([]swarm.PortConfig, error) {
-	var first swarmopts.PortOpt
-	if err := first.Set(longRanges.ReplaceAllString(text, "$1=$2")); err != nil {
+	first, err := flags.ParsePorts(longRanges.ReplaceAllString(text, "$1=$2"))
+	if err != nil {
 		return nil, err
 	}
 	if !longRanges.MatchString(text) {
-		return slices.SortedStableFunc(slices.Values(first.Value()), func(a, b swarm.PortConfig) int {
+		return slices.SortedStableFunc(slices.Values(first), func(a, b swarm.PortConfig) int {
 			return cmp.Compare(a.TargetPort, b.TargetPort)
 		}), nil
 	}
-	var last swarmopts.PortOpt
-	if err := last.Set(longRanges.ReplaceAllString(text, "$1=$3")); err != nil {
+
+	last, err := flags.ParsePorts(longRanges.ReplaceAllString(text, "$1=$3"))
+	if err != nil {
 		return nil, err
 	}
-	ports := portrange.Range{First: first.Value()[0], Last: last.Value()[0]}.Ports()
+	ports := portrange.Range{First: first[0], Last: last[0]}.Ports()
 	if len(ports) == 0 || (len(ports) > 1 && ports[0].PublishedPort == ports[1].PublishedPort) {
 		return nil, fmt.Errorf("%s: write ascending ranges of the same length, such as "+
 			"published=5000-5999,target=5000-5999", text)
 	}
 	return ports, nil
-}
-
-// longForm formats a port for PortOpt.
-func longForm(p swarm.PortConfig) string {
-	return fmt.Sprintf("published=%d,target=%d,protocol=%s,mode=%s", p.PublishedPort, p.TargetPort,
-		p.Protocol, p.PublishMode)
 }
 
 // splitAddrs separates the addresses from the rest of a value of --publish. An address that means all addresses is
@@ -122,7 +128,7 @@ func splitAddrs(text string) (plain string, addrs []string, err error) {
 	} else {
 		specs, err := nat.ParsePortSpec(text)
 		if err != nil || specs[0].Binding.HostIP == "" {
-			return text, nil, nil // PortOpt reports the error
+			return text, nil, nil // parsePorts reports the error
 		}
 		ip := specs[0].Binding.HostIP
 		addrs = []string{ip}

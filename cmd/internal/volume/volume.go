@@ -293,7 +293,7 @@ func removeCommand(p *command.Program) *cli.Command {
 
 func pruneCommand(p *command.Program) *cli.Command {
 	var all, force bool
-	filter := opts.NewFilterOpt()
+	filter := flags.NewFilterOption()
 	return &cli.Command{
 		Name: "prune", Usage: "Delete unused volumes, on all nodes",
 		Flags: []cli.Flag{
@@ -302,7 +302,7 @@ func pruneCommand(p *command.Program) *cli.Command {
 			flags.Bool(&force, "force,f", "Do not ask"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			f, what := filter.Value().Clone(), "anonymous volumes not used by at least one container"
+			f, what := filter.Value(), "anonymous volumes not used by at least one container"
 			if all {
 				f.Add("all", "true")
 				what = "volumes not used by at least one container or service"
