@@ -195,8 +195,20 @@ func isRoutable(a netip.Addr) bool {
 }
 
 func (f *fabric) toStack(p *packet.Packet) {
-	f.metrics.toStack.Add(uint64(len(p.IP)))
-	f.stack.inject(unsafe.Slice(p, 1)) // an array would be allocated
+	if f.stackAccepts(p.IP) {
+		f.metrics.toStack.Add(uint64(len(p.IP)))
+		f.stack.inject(unsafe.Slice(p, 1)) // an array would be allocated
+	}
+}
+
+// stackAccepts drops a packet with IP options. Nothing that ends in the stack needs them, and a fault in gVisor's code
+// for them would end the whole agent.
+func (f *fabric) stackAccepts(ip []byte) bool {
+	if packet.HasOptions(ip) {
+		f.drop(dropOptions)
+		return false
+	}
+	return true
 }
 
 // toMesh sends a packet to another node.

@@ -27,13 +27,14 @@ const (
 	dropFlows                         // the flow table is full
 	dropNoFlow                        // a fragment or an ICMP error that belongs to no flow
 	dropFenced                        // the task is fenced (Config.Fenced)
+	dropOptions                       // it is for the stack, and has IP options
 	dropReasons
 )
 
 // dropNames are the values of the metric's label. dropNoMesh is called mesh_full, because that name was released.
 var dropNames = [dropReasons]string{
 	"malformed", "source", "no_network", "isolation", "no_route", "not_routable", "internal",
-	"mesh_full", "too_big", "no_buffer", "write", "unreadable", "flows_full", "no_flow", "fenced",
+	"mesh_full", "too_big", "no_buffer", "write", "unreadable", "flows_full", "no_flow", "fenced", "options",
 }
 
 // fabricMetrics counts packets. The packet path only updates atomics, which are read when metrics are collected.

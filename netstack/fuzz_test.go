@@ -15,6 +15,8 @@ import (
 
 // FuzzFabric: no packet leaves its network, and none passes with another's source. Each task of node 1 sends the
 // packet, and then it comes from the mesh.
+//
+//test:tags fuzzed
 func FuzzFabric(f *testing.F) {
 	plain := make([]byte, packet.VnetLen)
 	for _, p := range netstacktest.Seeds() {
@@ -189,7 +191,7 @@ func (w *watchedFabric) allowedFromMesh(src netip.Addr, o fabricOutput) bool {
 
 // TestCorpora makes sure that what the fuzzers found stays in the repository.
 func TestCorpora(t *testing.T) {
-	for _, name := range []string{"FuzzFabric", "FuzzInject", "FuzzPeerRequest", "FuzzPeerDatagram", "FuzzIsOutside"} {
+	for _, name := range []string{"FuzzFabric", "FuzzPeerRequest", "FuzzPeerDatagram", "FuzzIsOutside"} {
 		if e, err := os.ReadDir("testdata/fuzz/" + name); err != nil || len(e) == 0 {
 			t.Errorf("no corpus of %s: %v", name, err)
 		}

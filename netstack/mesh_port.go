@@ -191,7 +191,12 @@ func (f *fabric) fromMesh(m *packet.Merger) {
 			}
 			if o.Proto == protoProbe {
 				f.paths.receive(src, dst, o.IP, &o.Info)
-			} else if p, ok := m.Copy(o); ok {
+				continue
+			}
+			if !f.stackAccepts(o.IP) {
+				continue
+			}
+			if p, ok := m.Copy(o); ok {
 				f.metrics.toStack.Add(uint64(len(p.IP)))
 				toStack = append(toStack, p)
 			} else {

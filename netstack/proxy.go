@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/tcpip"
 
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/dns"
@@ -32,6 +33,7 @@ const resolvConf = "/etc/resolv.conf"
 type proxy struct {
 	cfg       Config
 	log       *slog.Logger
+	clock     tcpip.Clock // of the stack
 	tables    func() *tables
 	outside   Egress
 	uplink    *uplink // nil with a Config.Egress
@@ -80,6 +82,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 	p := &proxy{
 		cfg:       cfg,
 		log:       cfg.Logger.With("component", "netstack"),
+		clock:     tcpip.NewStdClock(),
 		tables:    tables,
 		outside:   cfg.Egress,
 		budget:    cmp.Or(cfg.Budget, budget.ForMemory(0)),
@@ -230,7 +233,7 @@ func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*pro
 	link := &stackLink{out: out, toTask: p.toTask, isTask: p.isTask}
 	link.Bypass = nicID // the fabric has checked the addresses
 	link.SetMTU(uint32(p.cfg.MTU))
-	ip, err := newIPStack(link, p.budget)
+	ip, err := newIPStack(p.clock, link, p.budget)
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"gvisor.dev/gvisor/pkg/tcpip"
+
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 	"github.com/meshswarm/meshswarm/netstack/packet"
@@ -77,7 +79,7 @@ func TestEgressStopsBeforeHandshake(t *testing.T) {
 func TestStackClosesDuringDial(t *testing.T) {
 	link := &stackLink{}
 	link.SetMTU(DefaultMTU)
-	ip, err := newIPStack(link, budget.ForMemory(0))
+	ip, err := newIPStack(tcpip.NewStdClock(), link, budget.ForMemory(0))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
 	"github.com/meshswarm/meshswarm/internal/budget"
@@ -175,7 +176,7 @@ func (w *testWorld) task(n *testNode, addr string) *testTask {
 		}
 	}}
 	link.SetMTU(DefaultMTU)
-	ip, err := newIPStack(link, budget.ForMemory(0))
+	ip, err := newIPStack(tcpip.NewStdClock(), link, budget.ForMemory(0))
 	if err != nil {
 		w.t.Fatal(err)
 	}

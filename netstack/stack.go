@@ -54,11 +54,7 @@ type ipStack struct {
 	own map[netip.Addr]struct{} // the addresses that the NIC has
 }
 
-func newIPStack(link *stackLink, b *budget.Account) (*ipStack, error) {
-	return newIPStackOn(tcpip.NewStdClock(), link, b)
-}
-
-func newIPStackOn(clock tcpip.Clock, link *stackLink, b *budget.Account) (*ipStack, error) {
+func newIPStack(clock tcpip.Clock, link *stackLink, b *budget.Account) (*ipStack, error) {
 	redirectedLog()
 	windows := newShrunkWindows(clock, link.Deliver)
 	link.acks.clock, link.windows = clock, windows

@@ -23,7 +23,7 @@ import (
 
 var (
 	lossSeeds = flag.Int("seeds", 0, "runs of TestStackUnderLoss; 0: 40, in make test-long 200")
-	lossFirst = flag.Uint64("seed", 1, "first seed of TestStackUnderLoss")
+	lossFirst = flag.Uint64("seed", 1, "first seed of TestStackUnderLoss and TestAnyPackets")
 	lossFlaw  = flag.String("flaw", "", "rack or shrunk: takes a remedy away, so that tests of loss and windows fail")
 )
 

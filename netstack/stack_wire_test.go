@@ -52,7 +52,7 @@ func newStackWire(t *testing.T, addrs [2]netip.AddrPort) *stackWire {
 			}
 		}}
 		link.SetMTU(DefaultMTU)
-		ip, err := newIPStackOn(&w.clock, link, budget.ForMemory(0))
+		ip, err := newIPStack(&w.clock, link, budget.ForMemory(0))
 		if err != nil {
 			t.Fatal(err)
 		}

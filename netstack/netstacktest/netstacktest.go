@@ -6,7 +6,7 @@
 // gVisor stack, and Senders shows why one of its connections stands still.
 //
 // Segment, Datagram and others build packets, and Check verifies them. They use gVisor's headers, not the code of
-// package packet that they test.
+// package packet that they test. A Tape builds them from a fuzzer's input.
 package netstacktest
 
 import (

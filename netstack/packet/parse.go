@@ -46,7 +46,8 @@ type Info struct {
 }
 
 // Parse checks the IP header and the transport header of ip. It returns the packet without bytes behind its end, which
-// links may add as padding. It returns false for a malformed packet, which must not be parsed further.
+// links may add as padding. It returns false for a malformed packet, which must not be parsed further. That includes a
+// fragment that ends beyond the largest packet.
 func Parse(ip []byte) ([]byte, Info, bool) {
 	var h Info
 	ok := false
@@ -76,7 +77,7 @@ func (h *Info) parse4(ip []byte) ([]byte, bool) {
 	h.Proto, h.L4 = ip[9], hlen
 	h.Frag, h.Later = frag&0x3fff != 0, frag&0x1fff != 0
 	h.FragID = uint32(binary.BigEndian.Uint16(ip[4:]))
-	return ip[:total], true
+	return ip[:total], int(frag&0x1fff)*8+total <= MaxSize
 }
 
 func (h *Info) parse6(ip []byte) ([]byte, bool) {
@@ -105,7 +106,7 @@ func (h *Info) parse6(ip []byte) ([]byte, bool) {
 			h.FragID = binary.BigEndian.Uint32(ip[h.L4+4:])
 			h.Proto, h.L4 = ip[h.L4], h.L4+fragLen
 			if h.Later {
-				return ip, h.L4 <= len(ip)
+				return ip, int(off&0xfff8)+len(ip)-h.L4 <= MaxSize
 			}
 		default:
 			return ip, h.L4 <= len(ip)
@@ -141,6 +142,23 @@ func (h *Info) parseTransport(b []byte) bool {
 	h.SrcPort = binary.BigEndian.Uint16(b)
 	h.DstPort = binary.BigEndian.Uint16(b[2:])
 	return true
+}
+
+// HasOptions reports whether a parsed packet has IPv4 options, or IPv6 extension headers besides that of a fragment.
+func HasOptions(ip []byte) bool {
+	if ip[0]>>4 == 4 {
+		return int(ip[0]&0x0f)*4 > ipv4Len
+	}
+
+	next := ip[6]
+	if next == unix.IPPROTO_FRAGMENT {
+		next = ip[ipv6Len]
+	}
+	switch next {
+	case unix.IPPROTO_HOPOPTS, unix.IPPROTO_ROUTING, unix.IPPROTO_DSTOPTS, unix.IPPROTO_FRAGMENT:
+		return true
+	}
+	return false
 }
 
 // hasPorts reports whether a protocol is TCP or UDP.

@@ -75,12 +75,12 @@ func (s *Splitter) Begin(p Packet, mtu int) bool {
 // More reports whether Next has another packet.
 func (s *Splitter) More() bool { return !s.p.Empty() }
 
-// Left returns how many packets are left, if there are More.
+// Left returns how many packets are left, if there are More. A super-packet without data is one packet.
 func (s *Splitter) Left() int {
 	if s.size == 0 {
 		return 1
 	}
-	return (len(s.p.IP) - s.hlen - s.off + s.size - 1) / s.size
+	return max(1, (len(s.p.IP)-s.hlen-s.off+s.size-1)/s.size)
 }
 
 func (s *Splitter) end() { s.p.Release() }

@@ -39,7 +39,7 @@ func splitAll(p Packet) [][]byte {
 	}
 	var out [][]byte
 	buf := make([]byte, MaxSize)
-	for s.More() {
+	for s.More() && s.Left() > 0 {
 		n := s.Next(buf)
 		out = append(out, append([]byte(nil), buf[:n]...))
 	}
@@ -196,5 +196,12 @@ func BenchmarkSplit(b *testing.B) {
 		for s.More() {
 			s.Next(out)
 		}
+	}
+}
+
+// The mesh asks for as many buffers as are left, so it would never get to the end of a packet that counts as none.
+func TestSuperPacketWithoutData(t *testing.T) {
+	if got := splitAll(superPacket(false, nil, nil, ACK, 1000)); len(got) != 1 {
+		t.Errorf("it has become %d packets, want 1", len(got))
 	}
 }
