@@ -33,7 +33,7 @@
 //	launcher        starts the shim (launch.go) with an OCI configuration (spec.go). native.go, gvisor.go and plain.go
 //	                add what the kernel, gVisor, and gVisor without namespaces need
 //
-// After an update of gVisor, run the tests of engine/gvisor/sentry and engine/gvisor/locks, which reach
-// its unexported tables through go:linkname. The first does so because gVisor's Go module lacks the compiled seccomp
-// filters of its releases, so the engine compiles them once for each build.
+// After an update of gVisor, run the tests of engine/gvisor/sentry and engine/gvisor/locks, which reach its unexported
+// fields and functions. Compare its commands boot and run with their forms without namespaces (plain.go in
+// engine/gvisor and its sentry), and its list of helper programs with gvisor.Install.
 package engine

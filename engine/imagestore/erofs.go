@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The format is https://docs.kernel.org/filesystems/erofs.html, of which gVisor reads a part: no compression, chunks or
-// extended attributes. Regular files have whole blocks, because gVisor cannot map data that is beside an inode.
+// The format is https://docs.kernel.org/filesystems/erofs.html, of which gVisor reads a part: no compression or
+// extended attributes. Regular files have whole blocks, because gVisor has to copy data beside an inode to map it.
 const (
 	blockSize        = 4096
 	superBlockOffset = 1024

@@ -42,7 +42,13 @@ type node struct {
 // startNode starts a node at the address with a number, and gives it the images of an archive.
 func startNode(t *testing.T, k kind, number int, archive string) node {
 	t.Helper()
-	l := &lab.Lab{Binary: lab.Binary(t)}
+	return startNodeOf(t, lab.Binary(t), k, number, archive)
+}
+
+// startNodeOf is like startNode, with another build of the program.
+func startNodeOf(t *testing.T, binary string, k kind, number int, archive string) node {
+	t.Helper()
+	l := &lab.Lab{Binary: binary}
 	create, flags := lab.NewAccountNode, []string{"--runtime", "builtin", "--oci-runtime", "native"}
 	switch k {
 	case docker:

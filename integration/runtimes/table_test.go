@@ -129,12 +129,9 @@ var processProbes = []probe{
 		recorded: true}, // on a busy machine Docker can leave one running
 	{name: "follow a log of one file", want: "30 lines", run: follow("--log-opt max-size=4k")},
 	{name: "follow a log of three files", want: "30 lines", run: follow("--log-opt max-size=4k --log-opt max-file=3")},
-	{name: "terminal", want: "/dev/pts/0", run: run("--tty {probe} tty"),
-		differs: map[kind]difference{gvisor: {
-			"a terminal without a name", "the terminal is the machine's, and gVisor passes on only its descriptor",
-		}}},
+	{name: "terminal", want: "/dev/pts/0", run: run("--tty {probe} tty")},
 	{name: "loopback without a network", want: "connected", run: run("{probe} loopback")},
-	{name: "seccomp profile", want: "mkdir: operation not permitted; written", run: denyMkdir},
+	{name: "seccomp profile", want: "mkdir: no space left on device; written", run: denyMkdir},
 }
 
 var noShmmax = difference{
@@ -230,7 +227,7 @@ func follow(flags string) func(*testing.T, node) string {
 }
 
 func denyMkdir(t *testing.T, n node) string {
-	profile := put(t, t.TempDir(), "profile.json",
-		`{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["mkdirat"], "action": "SCMP_ACT_ERRNO"}]}`)
+	profile := put(t, t.TempDir(), "profile.json", `{"defaultAction": "SCMP_ACT_ALLOW",
+		"syscalls": [{"names": ["mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28}]}`)
 	return n.start(t, "--security-opt seccomp="+profile+" {probe} mkdir:/a write:/b").result()
 }
