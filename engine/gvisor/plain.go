@@ -92,13 +92,12 @@ func (c *child) give(f *os.File) int {
 	return 2 + len(c.ExtraFiles)
 }
 
-// confine creates the child's Landlock rules. They allow its program and that program's directory, which holds the
-// sentry's seccomp filters.
+// confine creates the child's Landlock rules. They allow its program.
 func (c *child) confine(network bool) (err error) {
 	if c.rules, err = landlock.New(network); err != nil {
 		return err
 	}
-	return errors.Join(c.rules.AllowProgram(c.Path), c.rules.AllowPaths(landlock.Read, filepath.Dir(c.Path)))
+	return c.rules.AllowProgram(c.Path)
 }
 
 // start starts the child with args, followed by last in JSON. The child keeps the capabilities in the mask keep.
