@@ -8,10 +8,13 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
-	"gvisor.dev/gvisor/pkg/hostarch"
 
 	"github.com/meshswarm/meshswarm/engine/userns"
 )
+
+// pageSize is the block size of our root file systems (engine/imagestore), whose files gVisor maps into memory. gVisor
+// itself also runs with pages of 64 KiB.
+const pageSize = 4 << 10
 
 // ErrNoExecMem is the result of CheckExecMem where gVisor cannot run.
 var ErrNoExecMem = errors.New("gVisor has to make memory executable, which SELinux (execmem) or systemd " +
@@ -25,9 +28,8 @@ var traced atomic.Bool
 
 // Check returns why gVisor cannot run on this machine, or nil.
 func Check() error {
-	if size := os.Getpagesize(); size != hostarch.PageSize {
-		return fmt.Errorf("gVisor needs memory pages of %d KiB, and this kernel has %d KiB",
-			hostarch.PageSize>>10, size>>10)
+	if size := os.Getpagesize(); size != pageSize {
+		return fmt.Errorf("gVisor needs memory pages of %d KiB, and this kernel has %d KiB", pageSize>>10, size>>10)
 	}
 	if _, err := unix.Openat2(-1, "", &unix.OpenHow{}); errors.Is(err, unix.ENOSYS) {
 		return errors.New("gVisor needs Linux 5.6 or later")
