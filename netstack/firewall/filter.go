@@ -30,7 +30,7 @@ type Task struct {
 type Filter struct {
 	firewall *Firewall
 	service  string
-	search   []string
+	search   atomic.Pointer[[]string] // each with a dot in front
 	// hosts has the names of extra hosts by their address. Those of host-gateway have the zero address.
 	hosts   map[netip.Addr][]string
 	list    atomic.Pointer[egress.List]
@@ -49,9 +49,7 @@ type Filter struct {
 func (w *Firewall) Open(t Task) *Filter {
 	f := &Filter{firewall: w, service: t.ServiceID, hosts: parseHosts(t.Hosts), isBuild: t.IsBuild, task: t.ID}
 	f.SetMachine(t.Machine)
-	for _, domain := range t.Search {
-		f.search = append(f.search, "."+canonical(domain))
-	}
+	f.SetSearch(t.Search)
 	f.list.Store(t.List)
 	f.file = learnedFile{path: t.File, learned: &f.learned, isNeeded: f.isNeeded, log: w.log.With("task", t.ID)}
 	if t.List != nil {

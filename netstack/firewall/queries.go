@@ -5,13 +5,22 @@ import (
 	"strings"
 )
 
+// SetSearch replaces Task.Search.
+func (f *Filter) SetSearch(domains []string) {
+	var suffixes []string
+	for _, domain := range domains {
+		suffixes = append(suffixes, "."+canonical(domain))
+	}
+	f.search.Store(&suffixes)
+}
+
 // AdmitQuery reports whether the task may look up a name outside the swarm, and records a refusal. The name is in lower
 // case, and has no final dot.
 func (f *Filter) AdmitQuery(name string) bool {
 	if f.List().Resolves(name) {
 		return true
 	}
-	cannotBeListed := !strings.Contains(name, ".") && len(f.search) == 0
+	cannotBeListed := !strings.Contains(name, ".") && len(*f.search.Load()) == 0
 	if cannotBeListed || isIncidental(name) || f.isFromSearch(name) {
 		return false
 	}
@@ -50,7 +59,7 @@ func (f *Filter) forgetShortForm(found string) {
 
 // shortForms returns a name without each of the search domains in which it ends.
 func (f *Filter) shortForms(name string) (forms []string) {
-	for _, domain := range f.search {
+	for _, domain := range *f.search.Load() {
 		if short, ok := strings.CutSuffix(name, domain); ok {
 			forms = append(forms, short)
 		}

@@ -6,9 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -118,18 +116,4 @@ func (e *egressLists) close(task string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.filters, task)
-}
-
-// searchDomains returns those of a service, or else those of the machine.
-func searchDomains(d *swarm.DNSConfig) (search []string) {
-	if d != nil && len(d.Search) > 0 {
-		return d.Search
-	}
-	text, _ := os.ReadFile("/etc/resolv.conf") // without the file, there are none
-	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) > 1 && (f[0] == "search" || f[0] == "domain") {
-			search = f[1:]
-		}
-	}
-	return search
 }

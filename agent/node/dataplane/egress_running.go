@@ -2,12 +2,7 @@ package dataplane
 
 import (
 	"context"
-	"errors"
-	"io"
-	"io/fs"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -19,12 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/state/egress"
 )
 
-const (
-	// lookupTime limits the node's own look-up of a listed name.
-	lookupTime = 5 * time.Second
-	// maxResolvConf is how much of a task's resolv.conf is read. The task may write that file.
-	maxResolvConf = 64 << 10
-)
+// lookupTime limits the node's own look-up of a listed name.
+const lookupTime = 5 * time.Second
 
 // changeLocked gives a running task another list.
 //
@@ -37,7 +28,8 @@ func (e *egressLists) changeLocked(t state.AssignedTask, f *firewall.Filter, lis
 		return
 	}
 	if servers, _ := upstreams(t); len(servers) > 0 {
-		if err := useNodeDNS(filepath.Join(e.dir(t.Task.ID), "resolv.conf"), servers); err != nil {
+		err := editResolvConf(e.dir(t.Task.ID), func(text string) string { return useNodeDNS(text, servers) })
+		if err != nil {
 			e.log.Warn("a task may bypass the node's DNS, which its egress list needs: restart the task",
 				"task", t.Task.ID, "err", err)
 		}
@@ -82,22 +74,10 @@ func (e *egressLists) run(ctx context.Context) {
 }
 
 // useNodeDNS replaces a service's name servers with the node's in a task's resolv.conf, because the node must see the
-// answers. Only a task without a network of its own has them there. The file is mounted, so it changes in place.
-func useNodeDNS(path string, servers []netip.AddrPort) error {
-	file, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // the task has no container yet
-	}
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, maxResolvConf))
-	if err != nil {
-		return err
-	}
+// answers. Only a task without a network of its own has them there.
+func useNodeDNS(text string, servers []netip.AddrPort) string {
 	var next strings.Builder
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(text) {
 		server, _ := netip.ParseAddr(strings.TrimSpace(strings.TrimPrefix(line, "nameserver ")))
 		ofService := slices.ContainsFunc(servers, func(s netip.AddrPort) bool { return s.Addr() == server })
 		if ofService && !server.IsLoopback() {
@@ -105,8 +85,5 @@ func useNodeDNS(path string, servers []netip.AddrPort) error {
 		}
 		next.WriteString(line)
 	}
-	if next.String() == string(text) {
-		return nil
-	}
-	return os.WriteFile(path, []byte(next.String()), 0o644)
+	return next.String()
 }

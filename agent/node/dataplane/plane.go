@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/handover"
 	"github.com/meshswarm/meshswarm/agent/site"
+	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/mesh/relay"
@@ -202,6 +203,7 @@ func (p *Plane) Start(ctx context.Context, afterMesh bool) {
 	g.Go(func() error { return p.Relays.Run(meshCtx) })
 	g.Go(func() error { p.prober.run(meshCtx); return nil })
 	g.Go(func() error { p.egress.run(meshCtx); return nil })
+	g.Go(func() error { p.egress.followSearch(meshCtx, executor.HostResolvFile, p.Assignments.Get); return nil })
 	if p.cfg.Renew != nil {
 		g.Go(func() error { p.cfg.Renew(meshCtx); return nil })
 	}

@@ -28,8 +28,8 @@ const (
 	resolvFile   = "resolv.conf"
 	// hostGateway stands for the machine's address in a service's extra hosts (docker run --add-host).
 	hostGateway = "host-gateway"
-	// hostResolvFile has the machine's search domains. Tasks use them if their service has none.
-	hostResolvFile = "/etc/resolv.conf"
+	// HostResolvFile has the machine's search domains. Tasks use them if their service has none.
+	HostResolvFile = "/etc/resolv.conf"
 )
 
 // etcMounts returns the mounts for the task's /etc/hosts, /etc/hostname and /etc/resolv.conf, except where the service
@@ -83,7 +83,7 @@ func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerS
 	if err != nil {
 		return err
 	}
-	search := hostSearch(hostResolvFile)
+	search := SearchDomains(HostResolvFile)
 	for name, text := range map[string]string{
 		hostsFile:    hosts,
 		hostnameFile: sb.hostname(spec) + "\n",
@@ -157,9 +157,7 @@ func resolvConf(d *swarm.DNSConfig, search []string, alone bool) string {
 		}
 	}
 	var b strings.Builder
-	if len(search) > 0 && !slices.Equal(search, []string{"."}) {
-		fmt.Fprintf(&b, "search %s\n", strings.Join(search, " "))
-	}
+	b.WriteString(SearchLine(search))
 	for _, s := range servers {
 		fmt.Fprintf(&b, "nameserver %s\n", s)
 	}
@@ -167,6 +165,14 @@ func resolvConf(d *swarm.DNSConfig, search []string, alone bool) string {
 		fmt.Fprintf(&b, "options %s\n", strings.Join(options, " "))
 	}
 	return b.String()
+}
+
+// SearchLine returns the line with which a task's resolv.conf begins, or "" if it has no search domains.
+func SearchLine(domains []string) string {
+	if len(domains) == 0 || slices.Equal(domains, []string{"."}) {
+		return ""
+	}
+	return "search " + strings.Join(domains, " ") + "\n"
 }
 
 // nameServers returns a service's DNS settings for resolvConf. With an egress list, the node has to see the answers, so
@@ -193,8 +199,8 @@ func (sb *taskSandbox) alone() bool {
 	})
 }
 
-// hostSearch returns the search domains of a resolv.conf: those of the last line that has some.
-func hostSearch(path string) (search []string) {
+// SearchDomains returns the search domains of a resolv.conf: those of the last line that has some.
+func SearchDomains(path string) (search []string) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil

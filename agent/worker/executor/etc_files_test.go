@@ -109,16 +109,16 @@ func TestLowPorts(t *testing.T) {
 	}
 }
 
-func TestHostSearch(t *testing.T) {
+func TestSearchDomains(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "resolv.conf")
-	if got := hostSearch(path); got != nil {
+	if got := SearchDomains(path); got != nil {
 		t.Errorf("no file: %q", got)
 	}
 	text := "# search no.example\ndomain old.example\nnameserver 192.0.2.1\nsearch a.example b.example\n"
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := hostSearch(path); !slices.Equal(got, []string{"a.example", "b.example"}) {
+	if got := SearchDomains(path); !slices.Equal(got, []string{"a.example", "b.example"}) {
 		t.Errorf("got %q", got)
 	}
 }
