@@ -1,7 +1,6 @@
 package netstack
 
 import (
-	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -24,6 +23,8 @@ const (
 // DNSConfig describes the DNS server of one task.
 type DNSConfig struct {
 	TaskID string
+	// Service is the task's value in Tables.Services.
+	Service string
 	// NetworkIDs are the task's networks. The task can resolve their names.
 	NetworkIDs []string
 	// Stack is the task's stack, or "". Services of the same stack come before others with the same name.
@@ -35,8 +36,11 @@ type DNSConfig struct {
 	Upstream []netip.AddrPort
 	// Internal is true if all networks of the task are internal: then no name server outside may be asked.
 	Internal bool
-	// Via connects to Upstream in place of the node. Optional.
-	Via dns.Dialer
+	// Inside connects from the task's own network stack. It is required with Upstream, for the servers that are in the
+	// task's networks or on its loopback.
+	Inside dns.Dialer
+	// EngineUpstream says that Upstream are those of a container's engine, which may all exist only inside.
+	EngineUpstream bool
 	// Shared returns the present networks of a namespace that several tasks share, and whether all are internal. It
 	// takes the place of NetworkIDs and Internal. Optional.
 	Shared func() (networkIDs []string, internal bool)
@@ -56,14 +60,14 @@ type taskDNS struct {
 }
 
 func (p *proxy) serveDNS(cfg DNSConfig) (io.Closer, error) {
+	own := ownServers{list: cfg.Upstream, service: cfg.Service, inside: cfg.Inside, ofEngine: cfg.EngineUpstream}
 	view := &dnsView{
 		proxy:      p,
 		task:       cfg.TaskID,
 		networkIDs: cfg.NetworkIDs,
 		stack:      cfg.Stack,
-		upstream:   cfg.Upstream,
+		own:        own,
 		internal:   cfg.Internal,
-		via:        cfg.Via,
 		shared:     cfg.Shared,
 		egress:     cfg.Egress,
 	}
@@ -117,9 +121,8 @@ type dnsView struct {
 	task       string
 	networkIDs []string
 	stack      string
-	upstream   []netip.AddrPort // instead of the host's
-	internal   bool             // all of the networks are internal
-	via        dns.Dialer
+	own        ownServers
+	internal   bool // all of the networks are internal
 	shared     func() ([]string, bool)
 	egress     *firewall.Filter
 	atGateway  bool // each client is another task, with its own filter
@@ -157,39 +160,6 @@ func isInside(outer, p netip.Prefix) bool {
 	return outer.IsValid() && outer.Bits() <= p.Bits() && outer.Contains(p.Addr())
 }
 
-// Upstream implements dns.View.
-func (v *dnsView) Upstream() dns.Upstream {
-	switch ids, internal := v.networks(); {
-	case v.via != nil:
-		return dns.Upstream{Servers: v.upstream, Via: v.via}
-	case len(v.upstream) > 0:
-		return v.permitted(ids, internal)
-	case internal:
-		return dns.Upstream{}
-	}
-	return dns.Upstream{Servers: v.proxy.resolvers.Servers()}
-}
-
-// permitted returns those of the task's own name servers that it may query: servers in its own networks always, and
-// others only if the task is not internal. An address in another overlay network means a machine outside the swarm.
-// Upstream.Overlay applies to a whole list, so such an address is dropped if the list also has overlay servers.
-func (v *dnsView) permitted(networkIDs []string, internal bool) dns.Upstream {
-	t := v.proxy.tables()
-	own := func(s netip.AddrPort) bool {
-		n := t.networkOf(s.Addr())
-		return n != nil && slices.Contains(networkIDs, n.ID)
-	}
-	up := dns.Upstream{Overlay: slices.ContainsFunc(v.upstream, own)}
-	for _, s := range v.upstream {
-		ambiguous := up.Overlay && t.networkOf(s.Addr()) != nil // in this list, it would mean a task
-		mayUseOutside := !internal && !ambiguous
-		if own(s) || mayUseOutside {
-			up.Servers = append(up.Servers, s)
-		}
-	}
-	return up
-}
-
 // Isolated implements dns.View.
 func (v *dnsView) Isolated() bool {
 	_, internal := v.networks()
@@ -203,36 +173,6 @@ func (v *dnsView) LacksIPv4() bool { return v.proxy.uplink.isIPv6Only() }
 func (v *dnsView) Reaches(a netip.Addr) bool {
 	translated := len(v.proxy.uplink.nat64()) > 0 && ipaddr.IsPublic(a)
 	return translated || v.proxy.tables().networkOf(a) != nil || ipaddr.HasRoute(a)
-}
-
-// dialUpstream connects to a name server: through the stack if it is in an overlay network, otherwise as the host.
-func (p *proxy) dialUpstream(ctx context.Context, network string, to netip.AddrPort, overlay bool) (net.Conn, error) {
-	gateway := gatewayFor(p.tables(), to.Addr())
-	if !overlay || !gateway.IsValid() {
-		c, err := p.outside.DialContext(ctx, network, to)
-		if lacksPort(err) {
-			p.budget.LackPort("", to) // equal queries of several services are sent once
-		}
-		return c, err
-	}
-	p.awaitTakeover()
-	r := p.live.Load()
-	if r == nil {
-		return nil, errors.New("the stack is not running")
-	}
-	from := netip.AddrPortFrom(gateway, 0)
-	if network == "tcp" {
-		c, err := r.ip.dialTCP(ctx, from, to)
-		if err != nil {
-			return nil, err
-		}
-		return c, nil
-	}
-	c, err := r.ip.dialUDP(from, to)
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
 }
 
 // gatewayDNS are the DNS servers at the networks' gateways, inside the stack.

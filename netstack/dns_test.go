@@ -84,7 +84,8 @@ func TestDNSWithholds(t *testing.T) {
 	up := dnstest.NewServer(t, func(w dns.ResponseWriter, m *dns.Msg) { queries.Add(1); dnstest.Reply(w, m) })
 	p := dnsWorld(t, up)
 	internal := p.serveTest(t, DNSConfig{NetworkIDs: []string{"net2"}, Internal: true})
-	withDNS := p.serveTest(t, DNSConfig{NetworkIDs: []string{"net2"}, Internal: true, Upstream: []netip.AddrPort{up}})
+	p.outside = redirect{to: up}
+	withDNS := p.serveTest(t, DNSConfig{NetworkIDs: []string{"net2"}, Internal: true, Upstream: at53("203.0.113.53")})
 	open := p.serveTest(t, DNSConfig{NetworkIDs: []string{"net1"}})
 	for _, s := range []string{internal, withDNS} {
 		if r := dnstest.Query(t, "udp", s, "x.attacker.test.", dns.TypeA, nil); r.Rcode != dns.RcodeNameError {
@@ -191,45 +192,6 @@ func TestDNSAtGateway(t *testing.T) {
 	n.set(tables)
 	if len(n.proxy.live.Load().gateways.servers) != 1 {
 		t.Error("a network that is gone still has its server")
-	}
-}
-
-// A task's own name server (--dns) inside its network is reached through the stack.
-func TestDNSUpstreamInOverlay(t *testing.T) {
-	w := newTestWorld(t)
-	n := w.node("100.127.0.1", nil)
-	task := w.task(n, "10.2.0.9")
-	n.set(dnsTables())
-	sock, err := task.openUDP(netip.AddrPortFrom(task.addr, 53), netip.AddrPort{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			chunk, k, from, err := sock.next()
-			if err != nil {
-				return
-			}
-			m := new(dns.Msg)
-			if m.Unpack((*chunk)[:k]) == nil {
-				rr, _ := dns.NewRR("inside.test. 60 IN A 10.2.0.77")
-				r := new(dns.Msg).SetReply(m)
-				r.Answer = append(r.Answer, rr)
-				b, _ := r.Pack()
-				_ = sock.send(b, from)
-			}
-			chunks.Put(chunk)
-		}
-	}()
-	t.Cleanup(func() { _ = sock.Close(); <-done })
-	server := n.proxy.serveTest(t, DNSConfig{
-		NetworkIDs: []string{"net2"}, Internal: true, Upstream: []netip.AddrPort{netip.AddrPortFrom(task.addr, 53)},
-	})
-	got := dnstest.Answers(dnstest.Query(t, "udp", server, "inside.test.", dns.TypeA, nil))
-	if !cmp.Equal(got, []string{"60 A 10.2.0.77"}) {
-		t.Errorf("got %v", got)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -181,17 +180,6 @@ func TestEgressToRangesOfOthers(t *testing.T) {
 			t.Fatalf("%s: %v, after %d connections to the outside", to, err, out.count())
 		}
 		c.abort()
-	}
-	for _, tt := range []struct{ servers, want string }{
-		{"10.2.0.10", "{[10.2.0.10:53] false <nil>}"}, {"10.2.0.10 10.1.0.10", "{[10.1.0.10:53] true <nil>}"},
-	} {
-		v := dnsView{proxy: n.proxy, networkIDs: []string{"net1"}}
-		for _, a := range addrs(strings.Fields(tt.servers)...) {
-			v.upstream = append(v.upstream, netip.AddrPortFrom(a, 53))
-		}
-		if got := fmt.Sprint(v.Upstream()); got != tt.want {
-			t.Errorf("--dns %s: %s, want %s", tt.servers, got, tt.want)
-		}
 	}
 }
 

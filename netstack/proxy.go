@@ -102,7 +102,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		p.uplink = newUplink(p.log)
 		p.outside = p.uplink
 	}
-	p.forwarder = dns.NewForwarder(p.dialUpstream)
+	p.forwarder = dns.NewForwarder(p.dialNameServer)
 	return p, nil
 }
 

@@ -47,6 +47,13 @@ var apiCases = []conformanceCase{
 			p.expect(t, "dd if=/dev/zero of=/v/a bs=1M count=10 2>/dev/null; stat -c %s /v/a", "3145728")
 		},
 	}, {
+		name: "network/a server at port 53",
+		service: `
+			user: "1000:1001"
+			command: [httpd, -f, -p, "0.0.0.0:53", -h, /www]`,
+		check: prints("until wget -qO- http://127.0.0.1:53/index 2>/dev/null; do sleep 0.1; done; "+
+			"busybox nslookup -type=A app. 127.0.0.11 | grep ^Name", "Name: app"),
+	}, {
 		name: "inspect/names of a task",
 		service: `
 			hostname: "h{{.Task.Slot}}"

@@ -309,6 +309,11 @@ func TestNetwork(t *testing.T) {
 		}
 	})
 
+	t.Run("name server", func(t *testing.T) {
+		t.Parallel()
+		testNameServer(t, l, a, bVIP)
+	})
+
 	t.Run("by hand", func(t *testing.T) {
 		t.Parallel()
 		runByHand(t, l)

@@ -38,10 +38,7 @@ var (
 // Upstream is a list of name servers that queries are forwarded to.
 type Upstream struct {
 	Servers []netip.AddrPort
-	// Overlay is true if a server may be a task in an overlay network. The host's own name servers never are, not even
-	// if an overlay subnet overlaps with the host's network.
-	Overlay bool
-	// Via connects to the servers, if they are those of one client's own network. Optional.
+	// Via connects to the servers in place of the Forwarder, if their addresses depend on the client. Optional.
 	Via Dialer
 }
 
@@ -51,8 +48,8 @@ type Dialer interface {
 	Dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
 }
 
-// A DialFunc connects to a name server; network is "tcp" or "udp", and overlay is Upstream.Overlay.
-type DialFunc func(ctx context.Context, network string, to netip.AddrPort, overlay bool) (net.Conn, error)
+// A DialFunc connects to a name server; network is "tcp" or "udp".
+type DialFunc func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
 
 // A Forwarder forwards queries to name servers. Identical concurrent queries of several clients are sent once. Each
 // query uses a random ID and a new socket, for which the kernel chooses a random port. So an off-path attacker has to
@@ -109,9 +106,6 @@ func (f *Forwarder) forward(ctx context.Context, up Upstream, raw []byte, req *d
 // flightKey returns a key that is equal for messages that differ only in their ID.
 func flightKey(up Upstream, raw []byte) string {
 	var b strings.Builder
-	if up.Overlay {
-		b.WriteByte('o')
-	}
 	if up.Via != nil {
 		fmt.Fprintf(&b, "%p ", up.Via)
 	}
@@ -148,7 +142,7 @@ func (f *Forwarder) tryServers(ctx context.Context, up Upstream, raw []byte, q d
 			s := servers[asked]
 			asked, silent = asked+1, time.After(f.timeout/4)
 			queries.Go(func() {
-				answer, err := f.query(ctx, server{s, up.Overlay, up.Via}, raw, q)
+				answer, err := f.query(ctx, server{s, up.Via}, raw, q)
 				if err != nil {
 					err = fmt.Errorf("ask name server %s: %w", s, err)
 				}
@@ -179,16 +173,15 @@ func (f *Forwarder) tryServers(ctx context.Context, up Upstream, raw []byte, q d
 
 // server is one of the servers of an Upstream.
 type server struct {
-	addr    netip.AddrPort
-	overlay bool
-	via     Dialer
+	addr netip.AddrPort
+	via  Dialer
 }
 
 func (f *Forwarder) connect(ctx context.Context, network string, to server) (net.Conn, error) {
 	if to.via != nil {
 		return to.via.Dial(ctx, network, to.addr)
 	}
-	return f.dial(ctx, network, to.addr, to.overlay)
+	return f.dial(ctx, network, to.addr)
 }
 
 // query queries one server, over TCP if the reply does not fit into a datagram.

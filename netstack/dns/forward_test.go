@@ -133,7 +133,7 @@ func TestForwardDeduplicates(t *testing.T) {
 		var dials atomic.Int32
 		release := make(chan struct{})
 		gone := errors.New("gone")
-		f := NewForwarder(func(context.Context, string, netip.AddrPort, bool) (net.Conn, error) {
+		f := NewForwarder(func(context.Context, string, netip.AddrPort) (net.Conn, error) {
 			dials.Add(1)
 			<-release
 			return nil, gone
@@ -167,7 +167,7 @@ func TestSlowUpstream(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		var servers sync.WaitGroup
 		defer servers.Wait()
-		f := NewForwarder(func(context.Context, string, netip.AddrPort, bool) (net.Conn, error) {
+		f := NewForwarder(func(context.Context, string, netip.AddrPort) (net.Conn, error) {
 			near, far := net.Pipe()
 			servers.Go(func() {
 				msg := make([]byte, maxQuery)

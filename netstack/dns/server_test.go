@@ -76,7 +76,7 @@ func (noLimit) Acquire(netip.Addr) bool { return true }
 func (noLimit) Release(netip.Addr)      {}
 
 func testConfig(v testView) Config {
-	dialer := func(ctx context.Context, network string, to netip.AddrPort, _ bool) (net.Conn, error) {
+	dialer := func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, to.String())
 	}
 	return Config{

@@ -151,6 +151,7 @@ func receiveFiles(c *net.UnixConn, dir, want string) (*Handover, error) {
 		return nil, err
 	}
 	h.dir = dir
+	h.dialing = make(chan struct{}, maxDials)
 	h.TaskSockets = taskSocketSource(h.TaskSockets.Support, fds[1], dir)
 	return h, nil
 }

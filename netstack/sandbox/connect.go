@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,28 +59,47 @@ func connect(ctx context.Context, dir string, q request) (net.Conn, error) {
 func sendConnection(fd int, q request) {
 	to, err := connectLocal(q)
 	if err != nil {
-		refuse(fd, fmt.Sprintf("port %d of the task: %v", q.Port, err))
+		refuse(fd, q.connectFailure(err))
 		return
 	}
 	defer unix.Close(to)
 	send(fd, reply{Version: protocolVersion}, to)
 }
 
-func connectLocal(q request) (int, error) {
+// destinations returns the addresses that a connect request tries, in their order.
+func (q request) destinations() []netip.AddrPort {
 	if q.Server.IsValid() {
-		if q.UDP {
-			return connectTo(q.Server, unix.SOCK_DGRAM)
+		return []netip.AddrPort{q.Server}
+	}
+	return []netip.AddrPort{
+		netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), q.Port),
+		netip.AddrPortFrom(netip.IPv6Loopback(), q.Port),
+	}
+}
+
+// connectFailure returns the text with which a connect request is refused.
+func (q request) connectFailure(err error) string {
+	if q.Server.IsValid() {
+		return fmt.Sprintf("connect to %s: %v", q.Server, err)
+	}
+	return fmt.Sprintf("port %d of the task: %v", q.Port, err)
+}
+
+func connectLocal(q request) (int, error) {
+	socketType := unix.SOCK_STREAM
+	if q.UDP {
+		socketType = unix.SOCK_DGRAM
+	}
+
+	var first error
+	for _, to := range q.destinations() {
+		fd, err := connectTo(to, socketType)
+		if err == nil {
+			return fd, nil
 		}
-		return connectTo(q.Server, unix.SOCK_STREAM)
+		first = cmp.Or(first, err)
 	}
-	fd, err := connectTo(netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), q.Port), unix.SOCK_STREAM)
-	if err == nil {
-		return fd, nil
-	}
-	if fd, err6 := connectTo(netip.AddrPortFrom(netip.IPv6Loopback(), q.Port), unix.SOCK_STREAM); err6 == nil {
-		return fd, nil
-	}
-	return -1, err
+	return -1, first
 }
 
 func connectTo(addr netip.AddrPort, socketType int) (int, error) {

@@ -16,7 +16,7 @@ import (
 // with the sandbox's own duplicates, and are non-blocking.
 type Handover struct {
 	Devices []Device
-	// DNSUDP and DNSTCP are the sockets at 127.0.0.11:53 inside the namespace: a bound UDP socket, a listening TCP
+	// DNSUDP and DNSTCP are the sockets that the task reaches at 127.0.0.11:53: a bound UDP socket, a listening TCP
 	// socket. In a sandbox without a namespace (PairsArg), they are socket pairs to the task's kernel. The method DNS
 	// handles both.
 	DNSUDP, DNSTCP *os.File
@@ -30,10 +30,23 @@ type Handover struct {
 	MaxFiles int64
 
 	dir string
+	// dialing has one element for each Dial in progress.
+	dialing chan struct{}
 }
 
-// Dial connects to a server from inside the namespace; network is "tcp" or "udp". It also works after Close.
+// maxDials is how many Dials of a Handover run at once. More would fill the backlog of the sandbox's socket, and the
+// kernel would then refuse all requests.
+const maxDials = 2
+
+// Dial connects to a server as the task would; network is "tcp" or "udp". It also works after Close.
 func (h *Handover) Dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+	select {
+	case h.dialing <- struct{}{}:
+		defer func() { <-h.dialing }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+
 	return connect(ctx, h.dir, request{Version: protocolVersion, Want: wantConnect, Server: to, UDP: network == "udp"})
 }
 

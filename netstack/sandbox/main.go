@@ -11,8 +11,8 @@ import (
 // Main is the hidden command "meshswarm sandbox [DIR]", the process of the sandbox container. DIR is the shared
 // directory; default: MountPoint. It returns only after an error. SIGTERM ends the process with exit code 0.
 //
-// The first stage needs CAP_NET_ADMIN, CAP_NET_RAW, CAP_NET_BIND_SERVICE and CAP_SETPCAP in its namespaces, and
-// CAP_SYS_ADMIN if TUN is not available. The second has no capabilities.
+// The first stage needs CAP_NET_ADMIN, CAP_NET_RAW, CAP_NET_BIND_SERVICE, CAP_SETPCAP and CAP_SYS_ADMIN in its
+// namespaces. The second has no capabilities.
 func Main(args []string) error {
 	if len(args) == 2 && args[0] == keepArg {
 		fd, err := strconv.Atoi(args[1])

@@ -50,10 +50,13 @@ func task(dir string) error {
 			return err
 		}
 	}
-	c := exec.Command("/proc/self/exe", "sandbox", dir)
-	c.Stderr = os.Stderr
-	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.Start(); err != nil {
+	if os.Getenv(noNamespacesEnv) != "" {
+		if err := os.WriteFile("/proc/sys/user/max_net_namespaces", []byte("0"), 0); err != nil {
+			return err
+		}
+	}
+	c, err := startSandbox(dir)
+	if err != nil {
 		return err
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
@@ -65,6 +68,13 @@ func task(dir string) error {
 	}
 	c.Process.Signal(os.Interrupt)
 	return c.Wait()
+}
+
+func startSandbox(dir string) (*exec.Cmd, error) {
+	c := exec.Command("/proc/self/exe", "sandbox", dir)
+	c.Stderr = os.Stderr
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return c, c.Start()
 }
 
 var conn net.Conn
@@ -107,6 +117,23 @@ func command(sandbox *exec.Cmd, words []string) (string, error) {
 			return "", err
 		}
 		return c.LocalAddr().String(), c.Close()
+	case "serve": // NETWORK ADDR: an echo server for datagrams
+		c, err := net.ListenPacket(words[1], words[2])
+		if err != nil {
+			return "", err
+		}
+		go echoDatagrams(c)
+		return "ok", nil
+	case "served": // the next datagram that such a server has got
+		return <-served, nil
+	case "ask": // NETWORK FROM TO TEXT: the answer
+		return ask(words[1], words[2], words[3], words[4])
+	case "join": // DIR: another sandbox in this namespace, and its process ID
+		c, err := startSandbox(words[1])
+		if err != nil {
+			return "", err
+		}
+		return fmt.Sprint(c.Process.Pid), nil
 	case "devices":
 		return devices()
 	case "offloads": // DEVICE: ethtool's names, separated by spaces

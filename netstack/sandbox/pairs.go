@@ -63,7 +63,11 @@ func (k *serverState) askTask(fd int, q request) {
 		answerForTask(q, files, noTask{})
 		return
 	case q.Want == wantConnect: // the task's kernel cannot create a host socket
-		p, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+		socketType := unix.SOCK_STREAM
+		if q.UDP {
+			socketType = unix.SOCK_SEQPACKET
+		}
+		p, err := unix.Socketpair(unix.AF_UNIX, socketType|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			refuse(fd, err.Error())
 			return

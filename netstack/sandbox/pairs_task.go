@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,8 +49,8 @@ func TakeEnds(ctx context.Context, dir string) (*Ends, error) {
 type TaskStack interface {
 	// TCPSockets returns the sockets that listen or have a connection.
 	TCPSockets() []TCPSocket
-	// DialLoopback connects to a port on the task's loopback address. The connection has a method CloseWrite.
-	DialLoopback(ctx context.Context, port uint16) (net.Conn, error)
+	// Dial connects to a server; network is "tcp" or "udp". A TCP connection has a method CloseWrite.
+	Dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
 }
 
 // TCPSocket is a socket of a TaskStack.
@@ -70,7 +71,9 @@ type noTask struct{}
 
 func (noTask) TCPSockets() []TCPSocket { return nil }
 
-func (noTask) DialLoopback(context.Context, uint16) (net.Conn, error) { return nil, unix.ECONNREFUSED }
+func (noTask) Dial(context.Context, string, netip.AddrPort) (net.Conn, error) {
+	return nil, unix.ECONNREFUSED
+}
 
 // ServeTask answers the requests that the sandbox passes on to the descriptor of Ends.Requests, until the sandbox ends.
 // It uses only calls that gVisor's filter allows the sentry.
@@ -118,7 +121,7 @@ func answerForTask(q request, files []int, s TaskStack) {
 		r.Traffic = trafficOf(s.TCPSockets())
 	case wantConnect:
 		if err := relay(q, files, s); err != nil {
-			refuse(client, fmt.Sprintf("port %d of the task: %v", q.Port, err))
+			refuse(client, q.connectFailure(err))
 		}
 		return
 	default:
@@ -157,15 +160,31 @@ func trafficOf(all []TCPSocket) *Traffic {
 	return t
 }
 
-// relay connects to a port of the task, gives the client one end of the pair, and copies between the task and the other
-// end until both are done.
-func relay(q request, files []int, s TaskStack) error {
-	if q.Server != (netip.AddrPort{}) {
-		return errors.New("only its loopback address can be reached without namespaces")
-	}
+// dialInTask makes the connection of a connect request.
+func dialInTask(q request, s TaskStack) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout*time.Second)
 	defer cancel()
-	task, err := s.DialLoopback(ctx, q.Port)
+
+	network := "tcp"
+	if q.UDP {
+		network = "udp"
+	}
+
+	var first error
+	for _, to := range q.destinations() {
+		c, err := s.Dial(ctx, network, to)
+		if err == nil {
+			return c, nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return nil, first
+}
+
+// relay makes the requested connection, gives the client one end of the pair, and copies between the connection and the
+// other end until both are done.
+func relay(q request, files []int, s TaskStack) error {
+	task, err := dialInTask(q, s)
 	if err != nil {
 		return err
 	}
@@ -182,7 +201,11 @@ func relay(q request, files []int, s TaskStack) error {
 	// The wrappers hide all other methods, because io.Copy would try splice(2), which the sentry may not call.
 	copies.Go(func() {
 		_, _ = io.Copy(task, struct{ io.Reader }{client})
-		_ = task.(interface{ CloseWrite() error }).CloseWrite()
+		if stream, ok := task.(interface{ CloseWrite() error }); ok {
+			_ = stream.CloseWrite()
+		} else {
+			_ = task.Close()
+		}
 	})
 	if _, err := io.Copy(struct{ io.Writer }{client}, task); err != nil {
 		_ = unix.Shutdown(own, unix.SHUT_RD)

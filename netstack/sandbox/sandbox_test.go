@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -290,31 +289,6 @@ func TestNoPrivilegeIsLeft(t *testing.T) {
 		t.Error("no_new_privs is not set")
 	}
 	t.Log(h.do("memory"))
-}
-
-func TestDNSSockets(t *testing.T) {
-	h := start(t, sandbox.Spec{})
-	got := h.requestHandover()
-	defer got.Close()
-	udp, err := net.FilePacketConn(got.DNSUDP)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer udp.Close()
-	tcp, err := net.FileListener(got.DNSTCP)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tcp.Close()
-	if udp.LocalAddr().String() != "127.0.0.11:53" || tcp.Addr().String() != "127.0.0.11:53" {
-		t.Errorf("DNS sockets at %s and %s", udp.LocalAddr(), tcp.Addr())
-	}
-	h.do("dial 127.0.0.11:53")
-	c, err := tcp.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Close()
 }
 
 func TestSetupErrorIsReported(t *testing.T) {

@@ -29,15 +29,15 @@ type device struct {
 
 // setup sets up the namespace's network.
 type setup struct {
-	devices        []device
-	dnsUDP, dnsTCP int
-	warnings       []string
-	packets        *packetNamespace
-	noRules        bool
-	changes        bool // Spec.Changes
-	resolvConf     int  // its descriptor, or 0
-	servers        []netip.AddrPort
-	taskSockets    tasksocket.Support
+	devices     []device
+	dns         dnsSockets
+	warnings    []string
+	packets     *packetNamespace
+	noRules     bool
+	changes     bool // Spec.Changes
+	resolvConf  int  // its descriptor, or 0
+	servers     []netip.AddrPort
+	taskSockets tasksocket.Support
 }
 
 func (s *setup) run(spec Spec) error {
@@ -72,7 +72,7 @@ func (s *setup) run(spec Spec) error {
 	if spec.BesideEngine {
 		addr = SecondDNSAddr
 	}
-	s.dnsUDP, s.dnsTCP, err = openDNS(addr)
+	s.dns, err = s.openDNS(netip.MustParseAddr(addr))
 	if err == nil && spec.ResolvConf != "" {
 		if s.resolvConf, s.servers, err = takeResolvConf(spec.ResolvConf); err != nil {
 			return fmt.Errorf("change the container's resolv.conf: %w", err)
@@ -101,11 +101,11 @@ func (s *setup) open(d DeviceSpec, kind *Kind) (device, error) {
 		*kind = KindPacket
 	}
 	if s.packets == nil {
-		ns, err := newPacketNamespace()
+		ns, err := newPrivateNamespace()
 		if err != nil {
 			return device{}, err
 		}
-		s.packets = ns
+		s.packets = &packetNamespace{privateNamespace: ns}
 	}
 	fd, mac, err := s.packets.open(d)
 	if err != nil {
@@ -227,7 +227,7 @@ func (s *setup) warn(format string, args ...any) {
 
 // files lists the descriptors in the order of the handover.
 func (s *setup) files() []int {
-	out := []int{s.dnsUDP, s.dnsTCP}
+	out := []int{s.dns.udp, s.dns.tcp}
 	for _, d := range s.devices {
 		out = append(out, d.fd)
 	}

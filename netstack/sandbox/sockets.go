@@ -11,15 +11,15 @@ import (
 	"strings"
 )
 
-// socketTables returns the files that list the namespace's TCP sockets, or none if the sandbox's DNS socket is the only
-// one, as before a task's start. For each file the kernel searches the table of the whole machine, for milliseconds.
+// socketTables returns the files that list the namespace's TCP sockets, or none if it has none, as before a task's
+// start. For each file the kernel searches the table of the whole machine, for milliseconds.
 func socketTables() []string {
 	const dir = "/proc/thread-self/net/"
 	v4, _ := os.ReadFile(dir + "sockstat")
 	v6, err := os.ReadFile(dir + "sockstat6")
-	onlyDNS := strings.Contains(string(v4), "TCP: inuse 1 ") && strings.Contains(string(v4), " tw 0 ")
+	noIPv4 := strings.Contains(string(v4), "TCP: inuse 0 ") && strings.Contains(string(v4), " tw 0 ")
 	noIPv6 := os.IsNotExist(err) || strings.Contains(string(v6), "TCP6: inuse 0\n")
-	if onlyDNS && noIPv6 {
+	if noIPv4 && noIPv6 {
 		return nil
 	}
 	return []string{dir + "tcp", dir + "tcp6"}

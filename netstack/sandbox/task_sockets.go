@@ -68,7 +68,7 @@ func (k *serverState) withoutNodeEnds(all iter.Seq[Socket]) iter.Seq[Socket] {
 	}
 }
 
-// taskSocketSource returns the node's side of a sandbox's sockets. dns is any socket of its namespace.
+// taskSocketSource returns the node's side of a sandbox's sockets. dns is any socket that the sandbox has opened.
 func taskSocketSource(support tasksocket.Support, dns int, dir string) tasksocket.Source {
 	if support != tasksocket.Available {
 		return tasksocket.Source{Support: support}

@@ -2,10 +2,8 @@ package sandbox
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net"
-	"runtime"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -14,61 +12,19 @@ import (
 // socketBuffer is the size of a packet socket's buffer: some dozen super-packets.
 const socketBuffer = 4 << 20
 
-// packetNamespace is a private network namespace with the other ends of the veth pairs, and a packet socket on each. It
-// has no addresses, so its own stack answers nothing. The sockets keep it alive.
+// packetNamespace has the other ends of the tasks' veth pairs, and a packet socket on each. It has no addresses, so its
+// own stack answers nothing.
 type packetNamespace struct {
-	fd       int
-	work     chan func()
+	*privateNamespace
 	offloads []string // those that the tasks' devices must not have
-}
-
-// newPacketNamespace starts a thread in a new namespace. It needs CAP_SYS_ADMIN.
-func newPacketNamespace() (*packetNamespace, error) {
-	p := &packetNamespace{work: make(chan func())}
-	ready := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-		err := p.enter()
-		ready <- err
-		if err != nil {
-			return
-		}
-		for f := range p.work {
-			f()
-		}
-	}()
-	if err := <-ready; err != nil {
-		return nil, err
-	}
-	return p, nil
-}
-
-func (p *packetNamespace) enter() error {
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("create a private network namespace: %w", err)
-	}
-	fd, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return fmt.Errorf("open the private network namespace: %w", err)
-	}
-	p.fd = fd
-	return nil
-}
-
-func (p *packetNamespace) close() {
-	close(p.work)
-	unix.Close(p.fd)
 }
 
 // open creates a veth pair between the caller's namespace and the private one, and the packet socket.
 func (p *packetNamespace) open(d DeviceSpec) (fd int, mac net.HardwareAddr, err error) {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = d.Name, d.MTU
-	veth := &netlink.Veth{LinkAttrs: attrs, PeerName: d.Name, PeerMTU: uint32(d.MTU), PeerNamespace: netlink.NsFd(p.fd)}
-	if err := netlink.LinkAdd(veth); errors.Is(err, unix.EOPNOTSUPP) {
-		return -1, nil, errors.New("the kernel has no veth devices: root can load them with `modprobe veth`")
-	} else if err != nil {
-		return -1, nil, fmt.Errorf("create veth pair: %w", err)
+	if err := p.addVeth(attrs); err != nil {
+		return -1, nil, err
 	}
 	link, err := netlink.LinkByName(d.Name)
 	if err != nil {
@@ -78,15 +34,12 @@ func (p *packetNamespace) open(d DeviceSpec) (fd int, mac net.HardwareAddr, err 
 	if err := netlink.LinkSetARPOff(link); err != nil {
 		return -1, nil, fmt.Errorf("turn ARP off: %w", err)
 	}
-	done := make(chan struct{})
-	p.work <- func() {
-		defer close(done)
+	p.do(func() {
 		fd, err = openPacketSocket(d.Name)
 		if err == nil && p.offloads == nil {
 			p.offloads = unreadable(fd)
 		}
-	}
-	<-done
+	})
 	return fd, link.Attrs().HardwareAddr, err
 }
 

@@ -147,11 +147,13 @@ func (a *TaskAttacher) serveDNS(att *attachment, t state.AssignedTask, h *sandbo
 	}
 	cfg := netstack.DNSConfig{
 		TaskID:     t.Task.ID,
+		Service:    t.Task.ServiceID,
 		NetworkIDs: att.networks,
 		Stack:      t.ServiceLabels[state.LabelStack],
 		UDP:        udp,
 		TCP:        tcp,
 		Upstream:   upstream,
+		Inside:     h,
 		Internal:   att.internal,
 		Egress:     att.egress,
 	}
@@ -159,7 +161,8 @@ func (a *TaskAttacher) serveDNS(att *attachment, t state.AssignedTask, h *sandbo
 		cfg.Shared = func() ([]string, bool) { return a.shared(att) }
 	}
 	if len(h.Servers) > 0 {
-		cfg.Upstream, cfg.Via = h.Servers, h
+		cfg.Upstream = h.Servers
+		cfg.EngineUpstream = true
 	}
 	dns, err := a.plane.Stack.ServeDNS(cfg)
 	if err != nil {
@@ -214,7 +217,7 @@ func linkConfig(task string, d sandbox.Device, flows []netstack.FlowKey) netstac
 	return c
 }
 
-// upstreams are the name servers of the service's spec; empty = the host's.
+// upstreams are the name servers of the service's spec, without the node's own; empty = the host's.
 func upstreams(t state.AssignedTask) ([]netip.AddrPort, error) {
 	if t.Spec.ContainerSpec == nil || t.Spec.ContainerSpec.DNSConfig == nil {
 		return nil, nil
@@ -225,7 +228,10 @@ func upstreams(t state.AssignedTask) ([]netip.AddrPort, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--dns %s: not an IP address", s)
 		}
-		out = append(out, netip.AddrPortFrom(a, 53))
+		a = a.Unmap()
+		if a.String() != sandbox.DNSAddr && a.String() != sandbox.SecondDNSAddr {
+			out = append(out, netip.AddrPortFrom(a, 53))
+		}
 	}
 	return out, nil
 }

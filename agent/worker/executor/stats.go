@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/internal/usage"
+	"github.com/meshswarm/meshswarm/netstack/sandbox"
 )
 
 // CgroupStats reads what the control group of a process uses, in the form of the engine's API. Engines report nothing
@@ -33,6 +34,11 @@ func CgroupStats(root fs.FS, pid int) (*container.StatsResponse, error) {
 	return &out, nil
 }
 
+// isLoopback reports whether a device carries only a task's loopback addresses.
+func isLoopback(device string) bool {
+	return device == "lo" || strings.HasPrefix(device, sandbox.DNSDevice)
+}
+
 // networkStats returns the counters of the devices in a process' network namespace.
 func networkStats(root fs.FS, pid int) map[string]container.NetworkStats {
 	out := map[string]container.NetworkStats{}
@@ -40,7 +46,7 @@ func networkStats(root fs.FS, pid int) map[string]container.NetworkStats {
 		name, counters, ok := strings.Cut(line, ":")
 		f := strings.Fields(counters)
 		name = strings.TrimSpace(name)
-		if !ok || len(f) < 12 || name == "lo" {
+		if !ok || len(f) < 12 || isLoopback(name) {
 			continue // the header has no colon
 		}
 		var n [12]uint64

@@ -19,6 +19,8 @@ func TestCgroupStats(t *testing.T) {
 			"carrier compressed\n" +
 			"    lo:      99       9    0    0    0     0          0         0       99       9    0    0    0     " +
 			"0       0          0\n" +
+			"lodns0:      99       9    0    0    0     0          0         0       99       9    0    0    0     " +
+			"0       0          0\n" +
 			"  eth0:    1000      10    1    2    0     0          0         0     2000      20    3    4    0     " +
 			"0       0          0\n",
 	}

@@ -15,6 +15,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
+	"gvisor.dev/gvisor/pkg/tcpip/ports"
 	"gvisor.dev/gvisor/pkg/waiter"
 
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
@@ -46,16 +47,29 @@ func (n *Network) serveDNS(udpPair, tcpPair int) error {
 	return nil
 }
 
-// openDNS binds a socket. As in a network namespace, the task can have a DNS server of its own at 0.0.0.0:53 if that
-// sets the same options.
+// openDNS binds a socket, and gives up its reservation of the port, so that the task can have a name server at
+// 0.0.0.0:53. The stack delivers a packet to the socket with the more specific address. The socket is never closed.
 func (n *Network) openDNS(p tcpip.TransportProtocolNumber, q *waiter.Queue) (tcpip.Endpoint, tcpip.Error) {
 	e, err := n.stack.NewEndpoint(p, header.IPv4ProtocolNumber, q)
 	if err != nil {
 		return nil, err
 	}
-	e.SocketOptions().SetReuseAddress(true)
-	e.SocketOptions().SetReusePort(true)
-	return e, e.Bind(tcpip.FullAddress{Addr: netip.MustParseAddr(sandbox.DNSAddr), Port: 53})
+
+	// Accepted connections reserve the port again, and inherit this option.
+	isTCP := p == header.TCPProtocolNumber
+	e.SocketOptions().SetReuseAddress(isTCP)
+	at := netip.AddrPortFrom(netip.MustParseAddr(sandbox.DNSAddr), 53)
+	if err := e.Bind(tcpip.FullAddress{Addr: at.Addr(), Port: at.Port()}); err != nil {
+		return nil, err
+	}
+
+	n.stack.ReleasePort(ports.Reservation{
+		Networks:  []tcpip.NetworkProtocolNumber{header.IPv4ProtocolNumber},
+		Transport: p,
+		Local:     at,
+		Flags:     ports.Flags{TupleOnly: isTCP},
+	})
+	return e, nil
 }
 
 // ask sends a client's query to the node.

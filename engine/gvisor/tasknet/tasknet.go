@@ -152,23 +152,27 @@ func (n *Network) TCPSockets() (all []sandbox.TCPSocket) {
 	return all
 }
 
-// DialLoopback implements sandbox.TaskStack.
-func (n *Network) DialLoopback(ctx context.Context, port uint16) (net.Conn, error) {
-	var first error
-	for _, a := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
-		to := tcpip.FullAddress{Addr: a, Port: port}
-		c, err := gonet.DialContextTCP(ctx, n.stack, to, protocol(a))
-		if err == nil {
-			return c, nil
-		} else if first == nil {
-			first = err
+// Dial implements sandbox.TaskStack.
+func (n *Network) Dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+	remote := tcpip.FullAddress{Addr: to.Addr(), Port: to.Port()}
+	if network == "udp" {
+		c, err := gonet.DialUDP(n.stack, nil, &remote, protocol(to.Addr()))
+		if err != nil {
+			return nil, err
 		}
+		return c, nil
 	}
+
+	c, err := gonet.DialContextTCP(ctx, n.stack, remote, protocol(to.Addr()))
+	if err == nil {
+		return c, nil
+	}
+
 	// gonet keeps only the text of gVisor's error.
-	if cause := errors.Unwrap(first); cause != nil && cause.Error() == new(tcpip.ErrConnectionRefused).String() {
+	if cause := errors.Unwrap(err); cause != nil && cause.Error() == new(tcpip.ErrConnectionRefused).String() {
 		return nil, errors.New("connection refused") // Linux's words
 	}
-	return nil, first
+	return nil, err
 }
 
 // Linux keeps sending for a program that has ended, while this stack ends with its process. Linger waits for as long

@@ -262,8 +262,13 @@ func TestConnect(t *testing.T) {
 	}
 }
 
+// The task reaches the node at 127.0.0.11, although it has a name server of its own.
 func TestDNS(t *testing.T) {
 	w := newWorld(t)
+	everywhere := tcpip.FullAddress{Port: 53}
+	defer must(gonet.DialUDP(w.task.stack, &everywhere, nil, ipv4.ProtocolNumber))(t).Close()
+	defer must(gonet.ListenTCP(w.task.stack, everywhere, ipv6.ProtocolNumber))(t).Close()
+
 	packets, streams, err := w.node.DNS()
 	must(0, err)(t)
 	defer packets.Close()
@@ -288,6 +293,48 @@ func TestDNS(t *testing.T) {
 		}
 		must(c.Write(reply))(t)
 		must(io.ReadFull(stream, reply))(t)
+	}
+}
+
+// The node asks a task's name servers from the task's own stack.
+func TestDial(t *testing.T) {
+	w := newWorld(t)
+	peer, at := w.peer(t), full(peer4, 53)
+	packets := must(gonet.DialUDP(peer.stack, &at, nil, ipv4.ProtocolNumber))(t)
+	defer packets.Close()
+	streams := must(gonet.ListenTCP(peer.stack, at, ipv4.ProtocolNumber))(t)
+	defer streams.Close()
+	b := make([]byte, 512)
+
+	client := must(w.node.Dial(t.Context(), "udp", netip.AddrPortFrom(peer4, 53)))(t)
+	must(client.Write([]byte("query")))(t)
+	n, from, err := packets.ReadFrom(b)
+	must(0, err)(t)
+	if got := from.(*net.UDPAddr).AddrPort().Addr(); string(b[:n]) != "query" || got != task4 {
+		t.Errorf("the server got %q from %s", b[:n], got)
+	}
+	must(packets.WriteTo([]byte("one"), from))(t)
+	must(packets.WriteTo([]byte("two"), from))(t)
+	for _, want := range []string{"one", "two"} {
+		if got := string(b[:must(client.Read(b))(t)]); got != want {
+			t.Errorf("the node got the datagram %q, want %q", got, want)
+		}
+	}
+
+	sockets := len(w.task.stack.RegisteredEndpoints())
+	must(0, client.Close())(t)
+	eventually(t, func() error {
+		if len(w.task.stack.RegisteredEndpoints()) >= sockets {
+			return fmt.Errorf("the socket is still open")
+		}
+		return nil
+	})
+
+	stream := must(w.node.Dial(t.Context(), "tcp", netip.AddrPortFrom(peer4, 53)))(t)
+	must(stream.Write([]byte("query")))(t)
+	must(0, stream.Close())(t)
+	if got := string(must(io.ReadAll(must(streams.Accept())(t)))(t)); got != "query" {
+		t.Errorf("over TCP, the server got %q", got)
 	}
 }
 

@@ -9,10 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -34,10 +36,10 @@ func main() {
 	}
 	commands := map[string]func(args []string) error{
 		"serve": serve, "get": get, "lookup": lookup, "udp": udp, "tcp": tcp, "ping": ping, "hold": hold, "fail": fail,
-		"healthy": healthy, "load": offer, "talk": talk, "trips": roundTrips, "cat": cat,
+		"healthy": healthy, "load": offer, "talk": talk, "trips": roundTrips, "cat": cat, "nameserver": nameServer,
 	}
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: probe serve|get|lookup|udp|tcp|ping|hold|fail|healthy|load|talk|trips|cat ARG…")
+		fmt.Fprintf(os.Stderr, "usage: probe %s ARG…\n", strings.Join(slices.Sorted(maps.Keys(commands)), "|"))
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](os.Args[2:]); err != nil {

@@ -88,6 +88,12 @@ func (s *Switch) pump(from *sandbox.Device) {
 	}
 }
 
+// Send writes an IP packet with complete checksums to a device, whatever its destination is.
+func Send(to *sandbox.Device, packet []byte) error {
+	_, err := to.File.Write(frame(to, [virtioHeader]byte{}, packet))
+	return err
+}
+
 // unframe splits a frame of a device into a virtio header, with offsets from the IP header, and the IP packet.
 func unframe(d *sandbox.Device, b []byte) (header [virtioHeader]byte, packet []byte, ok bool) {
 	skip := virtioHeader
