@@ -91,6 +91,9 @@ func (f *fabric) fromLink(l *Link, p *pkt) {
 		f.drop(dropMalformed)
 		return
 	}
+	if len(l.cfg.Swaps) > 0 {
+		l.cfg.Swaps.apply(&p.Packet, &h)
+	}
 	t := f.tables()
 	if !l.owns(packet.Src(p.IP)) {
 		f.dropUnlessAnswer(l, t, p, &h, dropSource)

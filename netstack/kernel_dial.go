@@ -86,7 +86,7 @@ func (l *Link) connectSocket(ctx context.Context, src, dst netip.AddrPort, wait 
 	if err != nil {
 		return nil, err
 	}
-	socket, err := startConnect(fd, family, src, dst, l.cfg.MTU)
+	socket, err := startConnect(fd, family, src, l.cfg.Swaps.AddrPort(dst), l.cfg.MTU)
 	if err == nil {
 		if err = socket.awaitHandshake(ctx, wait); err == nil {
 			return socket, nil

@@ -38,6 +38,8 @@ type LinkConfig struct {
 	NetworkID string
 	// Addrs are the task's addresses in the network. It can use no other source address.
 	Addrs []netip.Addr
+	// Swaps are those of Addrs in whose place the task's device has a fixed address.
+	Swaps Swaps
 	Kind  Kind
 	// File is the device. Attach owns it, even if it fails.
 	File *os.File
@@ -186,6 +188,10 @@ func (l *Link) write(p *packet.Packet) {
 	}
 	l.idle.record(p.IP)
 	l.countReceived(p.IP, len(p.IP))
+	if len(l.cfg.Swaps) > 0 {
+		l.writeSwapped(p.Vnet, [][]byte{p.IP}, len(p.IP))
+		return
+	}
 	if err := l.dev.write(p); err != nil {
 		l.f.drop(dropWrite)
 		return
@@ -200,6 +206,10 @@ func (l *Link) writeParts(hdr packet.VnetHeader, parts [][]byte, n int) {
 	}
 	l.idle.record(parts[0])
 	l.countReceived(parts[0], n)
+	if len(l.cfg.Swaps) > 0 {
+		l.writeSwapped(hdr, parts, n)
+		return
+	}
 	if err := l.dev.writeParts(hdr, parts); err != nil {
 		l.f.drop(dropWrite)
 		return

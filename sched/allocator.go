@@ -19,6 +19,7 @@ type allocator struct {
 	draft *draft
 
 	blocked      map[*serviceInfo]reason.Message // why the endpoint of a service has no allocation
+	awaited      map[*serviceInfo][]netip.Addr   // the fixed addresses that services wait for
 	cooldownEnd  time.Time                       // when the next awaited address becomes free; zero if none
 	lacksAddress bool                            // a task has found a node, but no free address
 }

@@ -88,7 +88,7 @@ func (a *allocator) attach(t *taskInfo) ([]state.Attachment, error) {
 		}
 		l := state.Attachment{NetworkID: c.Target, Aliases: slices.Clone(c.Aliases)}
 		requested := func(p *pool) netip.Addr { return t.requestedAddr(c.Target, p) }
-		if l.Addresses, err = a.nextAddrs(n, requested); err != nil {
+		if l.Addresses, err = a.nextAddrs(n, s, requested); err != nil {
 			return nil, err
 		}
 		out = append(out, l)
@@ -139,10 +139,10 @@ func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swa
 
 // nextAddrs returns an address of each family that the network has, with the length of its subnet's prefix. If had
 // returns an address, the owner already has it, and keeps it. If a family has several subnets, the first with a free
-// address is used.
-func (a *allocator) nextAddrs(i *networkInfo, had func(*pool) netip.Addr) ([]netip.Prefix, error) {
+// address is used. The owner is the service s, or one of its tasks.
+func (a *allocator) nextAddrs(i *networkInfo, s *serviceInfo, had func(*pool) netip.Addr) ([]netip.Prefix, error) {
 	free := func(p *pool) netip.Addr {
-		addr, _ := p.next(a.b.now)
+		addr, _ := p.next(a.b.now, a.reserved(i, s)...)
 		return addr
 	}
 	var out []netip.Prefix

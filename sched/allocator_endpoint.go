@@ -22,6 +22,8 @@ const (
 // service adapts a service's endpoint to its spec: it keeps what is still needed, allocates what is missing, and
 // releases the rest.
 func (a *allocator) service(s *serviceInfo) {
+	defer a.awaitFixed(s)
+
 	next, err := a.withEndpoint(s)
 	if err != nil {
 		if why := reason.FromError(err); why != a.blocked[s] {
@@ -37,12 +39,13 @@ func (a *allocator) service(s *serviceInfo) {
 	if next == nil {
 		return
 	}
-	had := s.service.Endpoint.VirtualIPs
+	had, fixed := s.service.Endpoint.VirtualIPs, state.FixedAddresses(&s.service.Spec)
 	a.draft.together()
 	a.draft.put(next)
 	for _, v := range next.Endpoint.VirtualIPs {
 		for _, p := range a.b.networks[v.NetworkID].pools {
-			if addr := addrOf(v.Addr); p.holds(addr) && !slices.Contains(had, v) {
+			addr := addrOf(v.Addr)
+			if p.holds(addr) && !slices.Contains(had, v) && !slices.Contains(fixed, addr) {
 				p.cursor = addr
 			}
 		}
@@ -95,10 +98,18 @@ func sameEndpoint(a, b swarm.Endpoint) bool {
 	return sameSpec && slices.Equal(a.Ports, b.Ports) && slices.Equal(a.VirtualIPs, b.VirtualIPs)
 }
 
-// wakeBlocked marks the services without an endpoint to be reconciled, if something may have become free.
+// wakeBlocked marks the services that lack an endpoint or a fixed address to be reconciled, if something may have
+// become free.
 func (a *allocator) wakeBlocked() {
 	if !a.b.toAllocate.retryAll {
 		return
+	}
+	for s := range a.awaited {
+		if s.removed() {
+			delete(a.awaited, s)
+		} else {
+			a.b.toReconcile.services[s.id] = struct{}{}
+		}
 	}
 	for s := range a.blocked {
 		if a.b.services[s.id] == s {
@@ -145,7 +156,7 @@ func (a *allocator) vips(s *serviceInfo) ([]swarm.EndpointVirtualIP, error) {
 		if err != nil {
 			return nil, err
 		}
-		addrs, err := a.nextAddrs(n, func(p *pool) netip.Addr { return a.vipIn(s, id, p) })
+		addrs, err := a.nextAddrs(n, s, func(p *pool) netip.Addr { return a.vipIn(s, n, p) })
 		if err != nil {
 			return nil, err
 		}
@@ -156,10 +167,19 @@ func (a *allocator) vips(s *serviceInfo) ([]swarm.EndpointVirtualIP, error) {
 	return out, nil
 }
 
-// vipIn returns the service's virtual IP in a subnet, or an invalid address.
-func (a *allocator) vipIn(s *serviceInfo, network string, p *pool) netip.Addr {
+// vipIn returns the virtual IP in a subnet that the service gets or keeps, or an invalid address. It gets its fixed
+// address as soon as that is free, and keeps no address that another service waits for.
+func (a *allocator) vipIn(s *serviceInfo, n *networkInfo, p *pool) netip.Addr {
+	if addr := obtainable(s, n, p.subnet.Addr().Is4()); addr.IsValid() {
+		if p.subnet.Contains(addr) {
+			return addr
+		}
+		return netip.Addr{} // it is in another subnet of the network
+	}
+
 	for _, v := range s.service.Endpoint.VirtualIPs {
-		if addr := addrOf(v.Addr); v.NetworkID == network && p.used[addr] == s.id {
+		addr := addrOf(v.Addr)
+		if v.NetworkID == n.network.ID && p.used[addr] == s.id && !a.isAwaited(addr) {
 			return addr
 		}
 	}

@@ -43,6 +43,9 @@ type board struct {
 	mesh           *pool        // the nodes' mesh addresses
 	ingress        *networkInfo // the network of published ports; nil if there is none
 
+	// fixed has the fixed addresses of the revisions that have some, by the revision's key.
+	fixed map[string][]netip.Addr
+
 	badDisks       set                  // nodes with a full or failing disk, which are chosen last
 	held           map[string]time.Time // until when nodes get no new tasks
 	global         set                  // services that need a task on each node
@@ -81,6 +84,7 @@ func newBoard(v state.View, at time.Time) *board {
 		services:       map[string]*serviceInfo{},
 		tasks:          make(map[string]*taskInfo, len(tasks)),
 		ports:          map[portKey]string{},
+		fixed:          map[string][]netip.Addr{},
 		clusterVolumes: newClusterVolumes(),
 		sets:           volumeSets{count: len(v.VolumeSets()), changed: true},
 		badDisks:       set{},
@@ -200,6 +204,9 @@ func (b *board) set(o state.Object) {
 			r.data = b.data.AddSpec(o, r.constraints.Match)
 			b.touch(o.ServiceID)
 		}
+		if addrs := state.TaskFixedAddresses(&o.Spec); addrs != nil {
+			b.fixed[o.Key()] = addrs
+		}
 	case *state.ClusterVolume:
 		b.clusterVolumes.set(o.ID, o)
 		b.toPlace.retryAll = true
@@ -221,6 +228,10 @@ func (b *board) unset(o state.Object) {
 		s := b.service(o.ServiceID)
 		delete(s.revisions, o.SpecVersion)
 		b.data.RemoveSpec(o.ServiceID, o.SpecVersion)
+		if b.fixed[o.Key()] != nil {
+			delete(b.fixed, o.Key())
+			b.toAllocate.retryAll = true
+		}
 		b.forget(s)
 	case *state.ClusterVolume:
 		b.clusterVolumes.set(o.ID, nil)

@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"net/netip"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/state"
@@ -22,7 +23,7 @@ func (b *board) setNetwork(id string, n *state.Network) {
 	}
 	i := old
 	if i == nil {
-		i = &networkInfo{}
+		i = &networkInfo{beyond: map[netip.Addr]string{}}
 		b.networks[id] = i
 	}
 	before := i.network

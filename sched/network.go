@@ -16,6 +16,18 @@ type networkInfo struct {
 	pools   []*pool        // one per subnet; empty while the network has none
 	users   int            // attachments of tasks that have not ended
 	problem reason.Message // why it has no subnet
+	// beyond has the owners of the addresses outside the pools' ranges, which only a request can give them.
+	beyond map[netip.Addr]string
+}
+
+// ownerOf returns the ID of the service or task that has an address, or "".
+func (i *networkInfo) ownerOf(a netip.Addr) string {
+	for _, p := range i.pools {
+		if p.holds(a) {
+			return p.used[a]
+		}
+	}
+	return i.beyond[a]
 }
 
 // leaves reports whether the network is moving away from a pool's subnet.
@@ -64,6 +76,10 @@ func (i *networkInfo) occupy(a netip.Addr, owner string, since time.Time) {
 	for _, p := range i.pools {
 		p.occupy(a, owner, since)
 	}
+
+	if a.IsValid() && i.ownerOf(a) == "" {
+		i.beyond[a] = owner
+	}
 }
 
 func (i *networkInfo) note(a netip.Addr, since time.Time) {
@@ -79,6 +95,11 @@ func (i *networkInfo) cool(a netip.Addr, end time.Time) {
 }
 
 func (i *networkInfo) release(a netip.Addr, owner string) bool {
+	if i.beyond[a] == owner {
+		delete(i.beyond, a)
+		return true
+	}
+
 	for _, p := range i.pools {
 		if p.release(a, owner) {
 			return true

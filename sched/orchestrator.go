@@ -113,6 +113,9 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 		o.restarter.release(s, p)
 	}
 	o.assessor.assess(s)
+	if !m.Job() {
+		o.rebalancer.vacate(s)
+	}
 	if m == state.ModeReplicated {
 		o.rebalancer.step(s)
 	} else if scheduled {

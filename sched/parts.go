@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"net/netip"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/keyheap"
@@ -62,7 +63,9 @@ func newParts(b *board, cfg Config) *parts {
 	p.room = &dataRoom{b: b, stacks: p.stacks}
 	p.explainer = &explainer{b: b, order: p.order, stacks: p.stacks, assessor: p.assessor, ranker: p.ranker}
 	p.enforcer = &enforcer{b: b, draft: p.draft, log: cfg.Logger}
-	p.allocator = &allocator{b: b, draft: p.draft, blocked: map[*serviceInfo]reason.Message{}}
+	p.allocator = &allocator{
+		b: b, draft: p.draft, blocked: map[*serviceInfo]reason.Message{}, awaited: map[*serviceInfo][]netip.Addr{},
+	}
 	p.scheduler = &scheduler{
 		b: b, draft: p.draft, order: p.order, ranker: p.ranker, room: p.room, allocator: p.allocator,
 		waits: keyheap.New[string](time.Time.Before),
@@ -92,7 +95,8 @@ func newParts(b *board, cfg Config) *parts {
 		updater: p.updater, hooks: p.hooks, runs: p.runs, awaitingTurn: set{},
 	}
 	p.rebalancer = &rebalancer{
-		b: b, draft: p.draft, assessor: p.assessor, log: cfg.Logger, imbalances: map[*serviceInfo]*imbalance{},
+		b: b, draft: p.draft, assessor: p.assessor, allocator: p.allocator, log: cfg.Logger,
+		imbalances: map[*serviceInfo]*imbalance{},
 	}
 	p.orchestrator = &orchestrator{
 		b: b, draft: p.draft, assessor: p.assessor, allocator: p.allocator, seeder: p.seeder, updater: p.updater,

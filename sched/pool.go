@@ -3,6 +3,7 @@ package sched
 import (
 	"math"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/state"
@@ -115,20 +116,22 @@ func (p *pool) holds(a netip.Addr) bool {
 	return p.first.IsValid() && !a.Less(p.first) && !p.last.Less(a)
 }
 
-// next returns the address to allocate now, without allocating it, or false if all are in use or in their cooldown.
-func (p *pool) next(now time.Time) (netip.Addr, bool) {
+// next returns the address to allocate now, without allocating it, or false if all are in use, in their cooldown, or
+// among the reserved ones.
+func (p *pool) next(now time.Time, reserved ...netip.Addr) (netip.Addr, bool) {
 	p.endCooldowns(now)
 	if len(p.used)+len(p.cooling) >= p.size {
 		return netip.Addr{}, false
 	}
 	a := p.cursor
-	for range len(p.used) + len(p.cooling) + 1 {
+	for range len(p.used) + len(p.cooling) + len(reserved) + 1 {
 		if a == p.last {
 			a = p.first
 		} else {
 			a = a.Next()
 		}
-		if _, cooling := p.cooling[a]; !cooling && p.used[a] == "" {
+		_, cooling := p.cooling[a]
+		if !cooling && p.used[a] == "" && !slices.Contains(reserved, a) {
 			return a, true
 		}
 	}

@@ -12,10 +12,11 @@ import (
 // rebalancer plans the moves that even out the spread of a service, and requests them for services with
 // state.RebalanceAuto. The updater carries them out.
 type rebalancer struct {
-	b        *board
-	draft    *draft
-	assessor *assessor
-	log      *slog.Logger
+	b         *board
+	draft     *draft
+	assessor  *assessor
+	allocator *allocator
+	log       *slog.Logger
 
 	imbalances map[*serviceInfo]*imbalance
 }
@@ -77,6 +78,32 @@ func (rb *rebalancer) step(s *serviceInfo) {
 	default:
 		b.wakeAt(s.id, spread.next)
 	}
+}
+
+// vacate replaces a service's tasks that have the fixed address of a service, by the rules of its updates. It leaves
+// them to an update or a rebalance that is due anyway.
+func (rb *rebalancer) vacate(s *serviceInfo) {
+	b := rb.b
+	changing := s.updating || s.service.Rebalance != nil || s.service.PreStart != nil
+	if changing || paused(s.service) || len(s.stale) > 0 {
+		return
+	}
+
+	tasks := rb.allocator.tasksInTheWay(s)
+	if len(tasks) == 0 {
+		return
+	}
+	if !s.revision().CreatedAt.Before(b.now) { // see dropRebalance
+		b.wakeAt(s.id, b.now.Add(pollInterval))
+		return
+	}
+
+	c := *s.service
+	c.Rebalance = &state.Rebalance{Requested: b.now, Tasks: tasks}
+	rb.draft.together()
+	rb.draft.put(&c)
+	b.wakeAt(s.id, b.now)
+	rb.log.Info("tasks have the fixed address of a service: replacing them", "service", s.id)
 }
 
 // forget drops what is known about a removed service.

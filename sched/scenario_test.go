@@ -316,7 +316,8 @@ func (s *scenario) network(name string, args []string) {
 	if len(o["subnet"]) > 0 {
 		n.Spec.IPAMOptions = &swarm.IPAMOptions{}
 		for _, p := range o["subnet"] {
-			n.Spec.IPAMOptions.Configs = append(n.Spec.IPAMOptions.Configs, swarm.IPAMConfig{Subnet: p})
+			c := swarm.IPAMConfig{Subnet: p, Range: one(o, "range", "")}
+			n.Spec.IPAMOptions.Configs = append(n.Spec.IPAMOptions.Configs, c)
 		}
 	}
 	s.apply(state.Op{Action: state.Create, Object: n})

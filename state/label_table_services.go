@@ -219,6 +219,13 @@ var serviceLabels = label.Table{
 		Protection: label.Addresses, Rollback: label.Reverted,
 	},
 
+	// Virtual IPs.
+	{ // package control keeps a deployer's addresses in the networks of its stack
+		Key: LabelFixedAddresses, On: label.Service, Needs: feature.FixedAddresses, Syntax: checkFixedAddresses,
+		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Passed, OneOff: label.Dropped,
+		Protection: label.FixedAddresses, Rollback: label.Reverted,
+	},
+
 	// What Compose projects need.
 	{ // the names apply only in the stack's own networks
 		Key: LabelAliases, On: label.Service, Needs: feature.Base, Syntax: label.Any,

@@ -101,6 +101,7 @@ func (r *run) judge(s *Service) verdict {
 		r.awaitListener(s, &v)
 		r.checkSitePorts(s, since, &v)
 	}
+	r.awaitAddress(s, since, &v)
 	return v
 }
 

@@ -77,6 +77,9 @@ func Plan(d *state.Deploy, sw *Swarm) error {
 	if err := p.sortServices(); err != nil {
 		return err
 	}
+	if err := checkAddresses(d.Services); err != nil {
+		return err
+	}
 	first, hooks := p.beforeHooks()
 	moves := p.planHandover(first)
 	for i, s := range first {
@@ -255,7 +258,7 @@ func (p *planner) addService(s *listed) {
 }
 
 // InTheWay reports whether a service has to be removed before another one can get its spec: they need the same port,
-// files or route.
+// fixed address, files or route.
 func InTheWay(old, next *swarm.ServiceSpec) bool {
 	had := state.SitesOf(old.Labels)
 	hadDefault := slices.ContainsFunc(had, func(s sitespec.Site) bool { return s.Default })
@@ -263,7 +266,7 @@ func InTheWay(old, next *swarm.ServiceSpec) bool {
 		takesDefault := site.Default && hadDefault
 		return !site.Standby && (serves(had, site) || takesDefault)
 	})
-	return takesRoute || sharesPort(old, next) || SharesData(old, next)
+	return takesRoute || sharesPort(old, next) || sharesAddress(old, next) || SharesData(old, next)
 }
 
 // whyResumed returns why a service is updated although its spec stays the same, or "".

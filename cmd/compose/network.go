@@ -159,10 +159,8 @@ func (l *load) attachments(name string, s *types.ServiceConfig) []swarm.NetworkA
 // noteUnsupportedAttachment adds notes on settings of a service in a network that a swarm does not support.
 func (l *load) noteUnsupportedAttachment(service, key string, c *types.ServiceNetworkConfig) {
 	at := []string{"services", service, "networks", key}
-	hasIP := c.Ipv4Address != "" || c.Ipv6Address != "" || len(c.LinkLocalIPs) > 0
-	if hasIP || c.MacAddress != "" {
-		l.noteUnmet(at, "addresses in network %s have no effect in a swarm: each task gets its own, and the service's "+
-			"name resolves to all of them", key)
+	if len(c.LinkLocalIPs) > 0 || c.MacAddress != "" {
+		l.noteUnmet(at, "link-local and MAC addresses in network %s have no effect in a swarm", key)
 	}
 	if c.GatewayPriority != 0 || c.Priority != 0 {
 		l.noteAbout(at, "the priority of network %s has no effect in a swarm: tasks reach the outside through the "+

@@ -121,6 +121,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	addCopies(l, name, s, out.Spec.Labels)
 	out.BacksUpAll = addBackup(l, name, s, out.Spec.Labels)
 	l.addEgress(name, out.Spec.Labels)
+	l.addFixedAddresses(name, s, out.Spec.Labels)
 	l.addDevices(&out, s)
 	out.Gaps = l.findGaps(name)
 	if nodeNetwork(s) != "" { // other nodes have no route to it

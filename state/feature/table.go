@@ -5,7 +5,12 @@ const nextRelease = "0.8"
 
 // table has a row for each feature of the unreleased level. A release raises state.Oldest, and its rows are deleted
 // together with the branches that ask for them. A row that other code asks for is a variable.
-var table []*Feature
+var table = []*Feature{
+	FixedAddresses,
+}
+
+// FixedAddresses are the virtual IPs that a service chooses itself.
+var FixedAddresses = &Feature{Since: 8, name: "a fixed address"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

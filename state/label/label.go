@@ -122,6 +122,8 @@ const (
 	Addresses   Protection = "addresses"
 	Egress      Protection = "egress"
 	Variables   Protection = "variables"
+
+	FixedAddresses Protection = "fixed-addresses"
 )
 
 // Rollback says what becomes of a service's label when a deploy is undone, and the service keeps its present data.

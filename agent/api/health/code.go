@@ -54,6 +54,7 @@ const (
 	CodePreStop       Code = "pre-stop"
 	CodeOptionIgnored Code = "option-ignored" // a node cannot apply an option or a ulimit
 	CodeDevice        Code = "device"
+	CodeFixedAddress  Code = "fixed-address" // something else still has it
 	CodeRegistryLogin Code = "registry-login"
 	CodeRefusals      Code = "refusals" // it refuses connections
 	CodeMachinePort   Code = "machine-port"

@@ -199,7 +199,7 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 	for _, p := range append([]Problem{
 		own, runningProblem(c),
 		withCause(updateProblem(s, rollback.String(), now), s, rollback, tasks, all.Stats.FailedDeploys...),
-		preStopProblem(tasks, now), lostHookProblem(s, tasks),
+		preStopProblem(tasks, now), lostHookProblem(s, tasks), addressProblem(s, now),
 	}, leftOutProblems(s)...) {
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name = KindService, s.ID, s.Spec.Name

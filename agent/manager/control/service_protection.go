@@ -41,6 +41,7 @@ var protections = []protection{
 	{name: label.Sites, noun: "sites", rollsBack: true},
 	{name: label.Probes, fit: probeLabels, rollsBack: true},
 	{name: label.Addresses, noun: "bound addresses", fit: addressLabels},
+	{name: label.FixedAddresses, noun: "fixed addresses", rollsBack: true},
 	{name: label.Egress, noun: "egress list"},
 	{name: label.Variables, noun: "secrets as variables", fit: secretEnvLabels, rollsBack: true},
 }

@@ -119,6 +119,7 @@ func (b *Backend) updateWarnings(v state.View, s, old *state.Service) []string {
 		volumeWarnings(v, s, old),
 		siteWarnings(v, s, old),
 		keyWarnings(v, s),
+		addressWarnings(v, s, old),
 		optionWarnings(v, s),
 		confinementWarnings(s),
 		confinedEgressWarning(s),

@@ -105,7 +105,8 @@ func (b *Backend) CreateService(
 		b.planHooks(s, nil, false)
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
-			optionWarnings(v, s), confinementWarnings(s), confinedEgressWarning(s), b.deployerWarnings(v, s))
+			addressWarnings(v, s, nil), optionWarnings(v, s), confinementWarnings(s), confinedEgressWarning(s),
+			b.deployerWarnings(v, s))
 		notes = append(notes, b.followStack(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},
@@ -148,7 +149,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 		return err
 	}
 	s.Spec.TaskTemplate.Networks = networks
-	if err := checkPublishAt(s, old); err != nil {
+	if err := cmp.Or(checkPublishAt(s, old), b.checkFixedAddresses(v, s, old)); err != nil {
 		return err
 	}
 	_, dryRun := b.Node.(trialNode)

@@ -135,6 +135,16 @@ func validateOwnNetwork(s *swarm.ServiceSpec) error {
 	return nil
 }
 
+// validateFixedAddresses refuses fixed addresses for a service without virtual IPs.
+func validateFixedAddresses(s *swarm.ServiceSpec) error {
+	addrs := state.FixedAddresses(s)
+	if len(addrs) == 0 || s.EndpointSpec == nil || Lowercase(s.EndpointSpec.Mode) != swarm.ResolutionModeDNSRR {
+		return nil
+	}
+	return apierr.Invalid("fixed address %s would be the service's virtual IP, and endpoint mode dnsrr gives it none: "+
+		"leave out one of the two", addrs[0])
+}
+
 const (
 	// maxSubnetBits leaves room for a gateway, a virtual IP and tasks.
 	maxSubnetBits = 29

@@ -43,7 +43,7 @@ func validateService(s *swarm.ServiceSpec) error {
 	}
 	for _, validate := range []func(*swarm.ServiceSpec) error{
 		validateTask, validatePlacement, validateUpdates, validateOwnLabels, validateTaskLabels, validateOwnNetwork,
-		Egress,
+		validateFixedAddresses, Egress,
 		validateSchedule, validateHooks,
 	} {
 		if err := validate(s); err != nil {

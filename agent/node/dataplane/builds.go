@@ -31,7 +31,7 @@ func ServeEgress(ctx context.Context, h *sandbox.Handover, filter *firewall.Filt
 		return err
 	}
 	defer dns.Close()
-	link := linkConfig(d.NetworkID, *d, nil)
+	link := linkConfig(d.NetworkID, *d, nil, nil)
 	link.Egress = filter
 	d.File = nil // the link owns the file from here on
 	if _, err := stack.Attach(link); err != nil {

@@ -23,24 +23,29 @@ func (v view) addHabits(t *netstack.Tables, tasks map[string][]state.Endpoint) {
 		// Once it serves beside other replicas, a task's calls to its own service are balanced as usual.
 		otherServing := func(o state.Endpoint) bool { return o.TaskID != id && o.State == state.EndpointServing }
 		if e.State == state.EndpointUp || !slices.ContainsFunc(tasks[e.ServiceID], otherServing) {
-			v.addOwnNames(t, e)
+			v.addOwnNames(t, e, state.TaskFixedAddresses(&own.Spec))
 		}
 	}
 }
 
-// addOwnNames makes the name and aliases of a task's service resolve to the task itself, in its own queries only.
-func (v view) addOwnNames(t *netstack.Tables, e state.Endpoint) {
+// addOwnNames makes the name and aliases of a task's service resolve to the task itself, in its own queries only. They
+// get the addresses on its interfaces, so that it can bind to them.
+func (v view) addOwnNames(t *netstack.Tables, e state.Endpoint, fixed []netip.Addr) {
 	s := v.Services[e.ServiceID]
 	for i := range t.Networks {
 		n := &t.Networks[i]
 		if n.Ingress || len(e.Addrs[n.ID]) == 0 {
 			continue
 		}
+		var addrs []netip.Addr
+		for _, own := range e.Addrs[n.ID] {
+			addrs = append(addrs, state.FixedIn(n.Subnets, fixed, netip.PrefixFrom(own, 0)).Addr())
+		}
 		names := map[string][]netip.Addr{}
 		for _, name := range append([]string{s.Name}, s.Aliases[n.ID]...) {
 			name = strings.ToLower(name)
 			if len(n.Names[name]) == 1 { // services may share an alias
-				names[name] = e.Addrs[n.ID]
+				names[name] = addrs
 			}
 		}
 		if n.Own == nil {

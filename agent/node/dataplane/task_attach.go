@@ -99,7 +99,7 @@ func (a *TaskAttacher) connect(
 	att.internal = len(executor.LocalNetworks(&t.Spec)) == 0
 	for i := range h.Devices {
 		d := &h.Devices[i]
-		c := linkConfig(t.Task.ID, *d, flows)
+		c := linkConfig(t.Task.ID, *d, swapsOf(t, *d), flows)
 		c.Sockets, c.Egress = h.TaskSockets, att.egress
 		d.File = nil // the link owns the file from here on
 		link, err := a.plane.Stack.Attach(c)
@@ -191,10 +191,11 @@ func (a *TaskAttacher) Attached() []string {
 	return slices.Collect(maps.Keys(a.tasks))
 }
 
-func linkConfig(task string, d sandbox.Device, flows []netstack.FlowKey) netstack.LinkConfig {
+func linkConfig(task string, d sandbox.Device, swaps netstack.Swaps, flows []netstack.FlowKey) netstack.LinkConfig {
 	c := netstack.LinkConfig{
 		TaskID:    task,
 		NetworkID: d.NetworkID,
+		Swaps:     swaps,
 		File:      d.File,
 		MAC:       d.MAC,
 		MTU:       d.MTU,
@@ -207,14 +208,33 @@ func linkConfig(task string, d sandbox.Device, flows []netstack.FlowKey) netstac
 		c.Kind = netstack.SocketPair
 	}
 	for _, p := range d.Addrs {
-		c.Addrs = append(c.Addrs, p.Addr())
+		c.Addrs = append(c.Addrs, swaps.Addr(p.Addr()))
 	}
 	for _, f := range flows {
+		f.Client, f.VIP = swaps.AddrPort(f.Client), swaps.AddrPort(f.VIP)
 		if slices.Contains(c.Addrs, f.Client.Addr()) {
 			c.Flows = append(c.Flows, f)
 		}
 	}
 	return c
+}
+
+// swapsOf pairs the fixed addresses on a task's device with the addresses that the leader has given the task.
+func swapsOf(t state.AssignedTask, d sandbox.Device) (swaps netstack.Swaps) {
+	i := slices.IndexFunc(t.Task.Networks, func(a state.Attachment) bool { return a.NetworkID == d.NetworkID })
+	if i < 0 {
+		return nil
+	}
+
+	for _, fixed := range state.TaskFixedAddresses(&t.Spec) {
+		isOnDevice := slices.ContainsFunc(d.Addrs, func(p netip.Prefix) bool { return p.Addr() == fixed })
+		for _, own := range t.Task.Networks[i].Addresses {
+			if isOnDevice && own.Addr().Is4() == fixed.Is4() {
+				swaps = append(swaps, netstack.Swap{Own: own.Addr(), Fixed: fixed})
+			}
+		}
+	}
+	return swaps
 }
 
 // upstreams are the name servers of the service's spec, without the node's own; empty = the host's.

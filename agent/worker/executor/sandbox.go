@@ -97,7 +97,7 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 		return err
 	}
 	if sb.joined == nil && ipaddr.IsIPv6Only() { // a container that is joined has the engine's routes
-		addOutgoingIPv6(devices, spec.Sysctls)
+		addOutgoingIPv6(devices, sb.task.Task.Networks, spec.Sysctls)
 	}
 	dir := sb.dirs.of(sb.id)
 	if err := sb.dirs.remove(sb.id); err != nil {
@@ -336,10 +336,13 @@ func (sb *taskSandbox) devices() ([]sandbox.DeviceSpec, error) {
 		if !ok {
 			return nil, worker.Temporary(reason.Errorf("network %s is not known to this node yet", a.NetworkID))
 		}
-		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: cmp.Or(n.MTU, sb.network.mtu)}
-		d.Gateways = gateways(a.Addresses, n.Gateways)
+		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, MTU: cmp.Or(n.MTU, sb.network.mtu)}
+		for _, own := range a.Addresses {
+			d.Addrs = append(d.Addrs, state.FixedIn(n.Subnets, state.TaskFixedAddresses(&sb.task.Spec), own))
+		}
+		d.Gateways = gateways(d.Addrs, n.Gateways)
 		for _, p := range n.Subnets {
-			if !slices.ContainsFunc(a.Addresses, func(own netip.Prefix) bool { return p.Contains(own.Addr()) }) {
+			if !slices.ContainsFunc(d.Addrs, func(own netip.Prefix) bool { return p.Contains(own.Addr()) }) {
 				d.Subnets = append(d.Subnets, p)
 			}
 		}

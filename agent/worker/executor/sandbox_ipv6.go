@@ -7,11 +7,13 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // addOutgoingIPv6 gives the device with the default route an IPv6 address and gateway, unless it has some. That is for
-// machines without an IPv4 route. It changes nothing if the task's sysctls turn IPv6 off.
-func addOutgoingIPv6(devices []sandbox.DeviceSpec, sysctls map[string]string) {
+// machines without an IPv4 route. It changes nothing if the task's sysctls turn IPv6 off. The address follows from the
+// one in the task's attachment, because replicas share a fixed address.
+func addOutgoingIPv6(devices []sandbox.DeviceSpec, attached []state.Attachment, sysctls map[string]string) {
 	for key, value := range sysctls {
 		if strings.HasSuffix(key, ".disable_ipv6") && value != "0" {
 			return
@@ -24,8 +26,13 @@ func addOutgoingIPv6(devices []sandbox.DeviceSpec, sysctls map[string]string) {
 		if !hasDefaultRoute || hasIPv6 || d.MTU < ipaddr.MinIPv6MTU {
 			continue
 		}
-		// The addresses belong to the assignment, so they are copied.
-		d.Addrs = append(slices.Clone(d.Addrs), ipaddr.TaskPrefix(d.Addrs[0]))
-		d.Gateways = append(d.Gateways, ipaddr.TaskAddr(d.Gateways[0]))
+
+		own := attached[slices.IndexFunc(attached, func(a state.Attachment) bool { return a.NetworkID == d.NetworkID })]
+		addr, gateway := ipaddr.TaskPrefix(own.Addresses[0]), ipaddr.TaskAddr(d.Gateways[0])
+		for !addr.Contains(gateway) { // the fixed address is in another subnet of the network
+			addr = netip.PrefixFrom(addr.Addr(), addr.Bits()-1)
+		}
+		d.Addrs = append(d.Addrs, addr)
+		d.Gateways = append(d.Gateways, gateway)
 	}
 }

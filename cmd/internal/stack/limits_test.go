@@ -23,7 +23,8 @@ func TestLimitsFollowTheService(t *testing.T) {
 	const (
 		hooks = "Spec.Labels.meshswarm.pre_start Spec.Labels.meshswarm.post_start Spec.Labels.meshswarm.pre_stop "
 		// A command runs once, and has to fit beside the service's tasks.
-		command = hooks + "Spec.Args Spec.Healthcheck RestartPolicy Resources.Reservations Placement.MaxReplicas "
+		command = hooks + "Spec.Args Spec.Healthcheck RestartPolicy Resources.Reservations Placement.MaxReplicas " +
+			"Spec.Labels.meshswarm.fixed-addresses Labels.meshswarm.fixed-addresses "
 		serving = `Labels.meshswarm.web Labels.meshswarm.publish.PORT/PROTOCOL Labels.meshswarm.rebalance
 			Labels.meshswarm.update.order Labels.meshswarm.update.probe Labels.meshswarm.update.snapshot
 			Labels.meshswarm.sleep
@@ -56,7 +57,7 @@ func TestLimitsFollowTheService(t *testing.T) {
 		},
 		"a rehearsal": {
 			func(s *state.Service) (swarm.TaskSpec, *state.Service) { return verify.TaskSpec(s), s },
-			hooks + "Spec.Labels.meshswarm.devices Networks",
+			hooks + "Spec.Labels.meshswarm.devices Spec.Labels.meshswarm.fixed-addresses Networks",
 		},
 	} {
 		s := serviceWithEverything(t)

@@ -109,7 +109,7 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	api.ReadAhead(ctx, node, append(plan.secretReads(), plan.inspectionReads()...)...)
 	plan.readTagsAhead(ctx)
 	for _, step := range []func(context.Context) error{plan.checkAdoptions, plan.planNetworks, plan.planContents,
-		plan.planVolumes, plan.planServices, plan.checkNetworkRoom} {
+		plan.planVolumes, plan.postponeAddresses, plan.planServices, plan.checkNetworkRoom} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}

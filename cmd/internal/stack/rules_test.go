@@ -249,6 +249,10 @@ func TestRefusedBefore(t *testing.T) {
 				"{mount_volume: {}}}}}", `availability "never"`,
 		},
 		// What is under deploy.
+		{
+			"fixed address %s would be",
+			`    deploy: {endpoint_mode: dnsrr, labels: {meshswarm.fixed-addresses: 10.9.0.53}}`, "dnsrr gives it none",
+		},
 		{"replicas-max-per-node can only", `    deploy: {mode: global, placement: {max_replicas_per_node: 1}}`, ""},
 		{
 			"replicas-max-per-node must not be negative", `    deploy: {placement: {max_replicas_per_node: -1}}`,
