@@ -57,7 +57,7 @@ func isCertificate(o types.SecretConfig) bool {
 func (l *load) certificate(key string, o types.SecretConfig) Secret {
 	at := []string{"secrets", key, certificateKey}
 	text, _ := o.Extensions[certificateKey].(string)
-	domain, err := sitespec.ParseCertificateDomain(text)
+	domain, err := sitespec.ParseCertificateDomain(sitespec.ASCIIDomain(text))
 	switch {
 	case err != nil:
 		l.errorAt(at, "secret %s: %s: %v", key, certificateKey, err)

@@ -23,6 +23,7 @@ secrets:
 		"with Compose's file": {"{x-certificate: mail.example.org, file: missing.pem}", "", converted},
 		"a second file":       {"{file: missing.pem}", "secrets: {tls: {x-certificate: mail.example.org}}", converted},
 		"with a second file":  {"{x-certificate: mail.example.org}", "services: {mail: {init: true}}", converted},
+		"international":       {"{x-certificate: bücher.example}", "", "meshswarm.certificate:xn--bcher-kva."},
 		"a list":              {"{x-certificate: [a.test, b.test]}", "", "a:6: secret tls: x-certificate: write one"},
 		"a URL":               {"{x-certificate: 'https://a.test'}", "", "a:6: secret tls: x-certificate: write one"},
 		"an address":          {"{x-certificate: 192.0.2.1}", "", "a:6: secret tls: x-certificate: a certificate is"},

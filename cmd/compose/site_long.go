@@ -31,7 +31,7 @@ func longSite(item map[string]any, report func(err error, path ...string)) (site
 		value, option := item[key], strings.ReplaceAll(strings.Replace(key, "headers", "header", 1), "_", "-")
 		set := func(text string, err error, path ...string) {
 			if err == nil {
-				err = site.SetOption(option, text, true)
+				err = site.SetOption(option, sitespec.NormalizeOption(option, text), true)
 			}
 			report(err, append([]string{key}, path...)...)
 		}
@@ -101,7 +101,7 @@ func setRoute(site *sitespec.Site, key string, value any) error {
 	case strings.ContainsAny(text, ":/"):
 		err = errors.New("host is only the domain, such as shop.example.org: path and port have their own keys")
 	default:
-		site.Host, _, err = sitespec.ParseRoute(text)
+		site.Host, _, err = sitespec.ParseRoute(sitespec.ASCIIDomain(text))
 	}
 	return err
 }

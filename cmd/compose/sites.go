@@ -44,7 +44,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 		var err error
 		switch item := item.(type) {
 		case string:
-			site, err = sitespec.ParseSite(item)
+			site, err = sitespec.ParseSite(sitespec.Normalize(item))
 		case map[string]any:
 			here.checkCommas(item, report)
 			site = longSite(item, report)

@@ -53,6 +53,10 @@ secrets: {s: {external: true}}`},
       - {host: a.test, path: /metrics, status: 404}
       - a.test/.git,status=403`},
 			"a.test:80,max-body=10m a.test/form:80,max-body=4k a.test/metrics,status=404 a.test/.git,status=403"},
+		"spaces and international domains": {[]string{webService + `
+      - "bücher.example:80, hsts"
+      - {host: www.bücher.example, redirect: bücher.example}`},
+			"xn--bcher-kva.example:80,hsts www.xn--bcher-kva.example,redirect=xn--bcher-kva.example"},
 		"rates": {[]string{webService + `
       - {host: a.test, port: 80, rate: 600/m}
       - a.test/login:80,rate=10/m`},

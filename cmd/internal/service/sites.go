@@ -32,13 +32,17 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []stri
 	if err != nil {
 		return nil, err
 	}
-	added, err := sitespec.ParseSites(strings.Join(add, " "))
+	var normalized []string
+	for _, text := range add {
+		normalized = append(normalized, sitespec.Normalize(text))
+	}
+	added, err := sitespec.ParseSites(strings.Join(normalized, " "))
 	if err != nil {
 		return nil, err
 	}
 	for _, text := range remove {
 		route, _, _ := strings.Cut(strings.ReplaceAll(text, ",", ":"), ":") // it may be written as it was added
-		host, path, _ := sitespec.ParseRoute(route)
+		host, path, _ := sitespec.ParseRoute(sitespec.ASCIIDomain(route))
 		i := slices.IndexFunc(sites, func(s sitespec.Site) bool { return s.Route() == host+path })
 		if i < 0 {
 			return nil, fmt.Errorf("--web-rm: the service has no site %q: `meshswarm web ls` lists them", text)
