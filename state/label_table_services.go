@@ -213,8 +213,9 @@ var serviceLabels = label.Table{
 	},
 
 	// Published ports.
-	{ // it only narrows a port
+	{ // it opens a port no further than no label does
 		Key: LabelPublish, Suffix: "PORT/PROTOCOL", On: label.Service, Needs: feature.Base, Syntax: checkPublishAt,
+		Items:    map[string]*feature.Feature{AllAddresses: feature.GuardedPorts},
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
 		Protection: label.Addresses, Rollback: label.Reverted,
 	},

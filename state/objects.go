@@ -258,6 +258,8 @@ type Service struct {
 	// AllowsByPool is set if the option allow of the service's sites admits tasks only by subnets in the swarm's own
 	// pools. A service from before that rule gets it with the next deploy that changes it, or its sites.
 	AllowsByPool bool `json:"AllowsByPool,omitempty"`
+	// GuardedPorts are behind a site's guard, or have been, and no site has opened them since. They are sorted.
+	GuardedPorts []GuardedPort `json:"GuardedPorts,omitempty"`
 	// Machine says whether its tasks reach the ports of their own machines.
 	Machine MachineRule `json:"Machine,omitzero"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
@@ -297,21 +299,6 @@ func (s *Service) Before() (spec *swarm.ServiceSpec, registryAuth string) {
 	spec = &swarm.ServiceSpec{}
 	*spec = s.Spec
 	return spec, s.RegistryAuth
-}
-
-// Rebalance requests that some tasks of a service are replaced on other nodes, by the rules of its updates.
-type Rebalance struct {
-	Requested time.Time `json:"Requested"`
-	// Tasks are the IDs of those to replace.
-	Tasks []string `json:"Tasks"`
-}
-
-// Move is a replica that a rebalance replaces on another node.
-type Move struct {
-	TaskID string `json:"TaskID"`
-	Slot   int    `json:"Slot"`
-	// From is the ID of the node that it leaves.
-	From string `json:"From"`
 }
 
 // Revision is one version of the part of a service's spec that its tasks follow. Tasks refer to it, so a million tasks

@@ -15,6 +15,10 @@ import (
 // maxPublishAt limits the addresses of one port: each is a socket on every node that has it.
 const maxPublishAt = 16
 
+// AllAddresses is the value of a LabelPublish which says that a port is open to everybody on purpose. The port listens
+// where it would without the label.
+const AllAddresses = "0.0.0.0"
+
 // Protocol returns a port's protocol; the default is TCP.
 func Protocol(p swarm.PortConfig) swarm.PortConfigProtocol {
 	return cmp.Or(p.Protocol, swarm.PortConfigProtocolTCP)
@@ -73,11 +77,15 @@ func PublishedIPs(labels map[string]string, p swarm.PortConfig, other string) []
 	return out
 }
 
-// ParsePublishAt reads the value of a LabelPublish.
+// ParsePublishAt reads the value of a LabelPublish. It returns no address for AllAddresses.
 func ParsePublishAt(value string) ([]netip.Addr, error) {
-	if value == "" {
+	switch value {
+	case "":
 		return nil, errors.New("write an address, such as 127.0.0.1")
+	case AllAddresses:
+		return nil, nil
 	}
+
 	var out []netip.Addr
 	for text := range strings.SplitSeq(value, ",") {
 		a, err := netip.ParseAddr(text)
@@ -86,7 +94,7 @@ func ParsePublishAt(value string) ([]netip.Addr, error) {
 		case err != nil:
 			return nil, fmt.Errorf("%q is not an IP address; write one such as 127.0.0.1, or several with commas", text)
 		case a.IsUnspecified():
-			return nil, fmt.Errorf("%s stands for all addresses: leave out the label", a)
+			return nil, fmt.Errorf("%s stands for all addresses: write only %s, or no label", a, AllAddresses)
 		case a.IsMulticast(), a.Zone() != "", a == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 			return nil, fmt.Errorf("a port cannot listen at %s", a)
 		case slices.Contains(out, a):

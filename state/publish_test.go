@@ -24,7 +24,7 @@ func TestParsePublishAt(t *testing.T) {
 		{"127.0.0.1, ::1", nil, `" ::1" is not an IP address`},
 		{"127.0.0.1:80", nil, `"127.0.0.1:80" is not an IP address`},
 		{"10.0.0.0/8", nil, `"10.0.0.0/8" is not an IP address`},
-		{"0.0.0.0", nil, "0.0.0.0 stands for all addresses: leave out the label"},
+		{"0.0.0.0", nil, ""},
 		{"127.0.0.1,::", nil, ":: stands for all addresses"},
 		{"224.0.0.1", nil, "a port cannot listen at 224.0.0.1"},
 		{"fe80::1%eth0", nil, "a port cannot listen at fe80::1%eth0"},

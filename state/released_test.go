@@ -14,7 +14,9 @@ import (
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
 // level: "service Spec.Shield": "agent/manager/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
-var unreleased = map[string]string{}
+var unreleased = map[string]string{
+	"service GuardedPorts": "agent/manager/control sets it with feature.GuardedPorts",
+}
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
 func TestReleasedFields(t *testing.T) {

@@ -26,6 +26,13 @@ func (s *Service) Sites() []sitespec.Site {
 	return SitesOf(s.Spec.Labels)
 }
 
+// GuardedPort is a TCP port of a service's tasks that a guard protects (package siteguard).
+type GuardedPort struct {
+	Port uint16 `json:"Port"`
+	// Path is guarded with all paths below it, as the tasks see them. "" is the whole port.
+	Path string `json:"Path,omitempty"`
+}
+
 // OpenRoutes returns Cluster.OpenRoutes.
 func (v View) OpenRoutes() []string {
 	if c := v.Cluster(); c != nil {

@@ -18,7 +18,7 @@ type DryRunRequest struct {
 	// changed the stack since the client has read it, so the changes apply to what the stack has now.
 	Stack string `json:"Stack,omitempty"`
 	// Sites has state.LabelWeb of each service that the deploy lists, as it is in the end, by name. Restores is set for
-	// a rollback. The managers check with them that no URL loses a guard.
+	// a rollback. The managers check with them that no guard is lost or bypassed.
 	Sites    map[string]string `json:"Sites,omitzero"`
 	Restores bool              `json:"Restores,omitempty"`
 	// Listed names the services of the deploy, also the unchanged ones, if the client asks for LostPorts.
@@ -40,7 +40,7 @@ type Change struct {
 // DryRunResponse is empty if all changes would succeed.
 type DryRunResponse struct {
 	Refused []Refusal `json:"Refused"`
-	// RefusedSites are about the Sites of the request. They have a Service instead of a Change.
+	// RefusedSites are about the guards of the request's services. They have a Service instead of a Change.
 	RefusedSites []Refusal `json:"RefusedSites,omitempty"`
 	// LostPorts are about the services in Listed. A deploy with any needs DeployRequest.ClosesPorts.
 	LostPorts []LostPorts `json:"LostPorts,omitempty"`

@@ -79,8 +79,18 @@ type Stats struct {
 	TroubledSites []Site `json:"TroubledSites,omitempty"`
 	// OpenSites are the sites with an OpenProblem.
 	OpenSites []Site `json:"OpenSites,omitempty"`
+	// OpenPorts are the published ports that bypass a site's guard.
+	OpenPorts []OpenPort `json:"OpenPorts,omitempty"`
 	// TroubledRecords has the hosts whose address records have a problem, or have lost their site.
 	TroubledRecords map[string]state.HostRecords `json:"TroubledRecords,omitempty"`
+}
+
+// OpenPort is a published port without an address whose target is guarded.
+type OpenPort struct {
+	ServiceID string `json:"ServiceID"`
+	Service   string `json:"Service"`
+	// Problem names the port and the remedy. It continues a sentence that begins with the service.
+	Problem string `json:"Problem"`
 }
 
 // LoneImage is an image of a service that only one node has, and no registry.

@@ -158,6 +158,7 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 
 		RefusedLogins: keep(all.RefusedLogins, func(x api.RefusedLogin) bool { return isOwn(x.ServiceID) }),
 		OpenSites:     control.OwnSites(v, all.OpenSites),
+		OpenPorts:     keep(all.OpenPorts, func(x api.OpenPort) bool { return isOwn(x.ServiceID) }),
 		TroubledSites: control.OwnSites(v, all.TroubledSites), TroubledRecords: control.TroubledRecords(v),
 	}
 	for _, n := range all.Nodes {

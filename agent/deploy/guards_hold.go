@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -21,20 +22,18 @@ func GuardChange(d *state.Deploy) siteguard.Change {
 	return siteguard.Step
 }
 
-// SitesAfter returns the swarm's sites after a planned deploy has succeeded.
-func SitesAfter(d *state.Deploy, now siteguard.Swarm) siteguard.Swarm {
-	var removed []string
+// Target returns the specs that a planned deploy lists, and the names of the services that it removes.
+func Target(d *state.Deploy) (listed []*swarm.ServiceSpec, removed []string) {
 	for _, step := range d.Run.Steps {
 		if step.Do == Remove && step.Kind == KindService {
 			removed = append(removed, step.Name)
 		}
 	}
 
-	var listed []*swarm.ServiceSpec
 	for i := range d.Run.Listed {
 		listed = append(listed, &d.Services[i].Spec)
 	}
-	return now.With(listed...).Without(removed...)
+	return listed, removed
 }
 
 // holdGuards corrects the actions so that no URL loses a guard by them. planned is the deploy before those actions.
@@ -50,7 +49,8 @@ func (r *run) holdGuards(planned *state.Deploy) {
 	case r.settlesSites:
 		after = after.With(r.settledSpecs(after)...)
 	case planned.Run.Phase != state.PhaseUndoing:
-		target := SitesAfter(r.d, now)
+		listed, removed := Target(r.d)
+		target := now.With(listed...).Without(removed...)
 		target.Open = siteguard.OpenAfter(now, target, change)
 		after = siteguard.Anticipate(now, after, target, change, r.d.Stack)
 	}
@@ -162,8 +162,17 @@ func (r *run) restoreSites(earlier map[string]*swarm.ServiceSpec) {
 	}
 
 	restored := siteguard.Restore(now, original, after, func(service string) bool { return earlier[service] != nil })
-	for name, spec := range earlier {
-		siteguard.SetSites(spec, restored.Services[name].Sites)
+	var specs, present []*swarm.ServiceSpec
+	for _, name := range slices.Sorted(maps.Keys(earlier)) {
+		siteguard.SetSites(earlier[name], restored.Services[name].Sites)
+		specs = append(specs, earlier[name])
+		if s := r.sw.Services[name]; s != nil { // now lacks the ports of a service without sites
+			present = append(present, &s.Spec)
+		}
+	}
+
+	for _, note := range siteguard.KeepClosed(now.With(present...), restored, specs...) {
+		r.note("note: %s", note)
 	}
 }
 

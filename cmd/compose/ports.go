@@ -21,12 +21,16 @@ type publishedPorts struct {
 	list  []swarm.PortConfig
 	index map[string]int      // in list, by PORT/PROTOCOL; not for ports whose number the swarm chooses
 	at    map[string][]string // by PORT/PROTOCOL; a port without addresses is open at all of them
+	// isOpen has the TCP ports whose entry says that they are open at all addresses, as a guarded port needs.
+	isOpen map[string]bool
 }
 
 // ports returns the service's ports, sorted by the published port as Docker sends them. A port with addresses gets a
 // label.
 func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]string) []swarm.PortConfig {
-	all := publishedPorts{list: []swarm.PortConfig{}, index: map[string]int{}, at: map[string][]string{}}
+	all := publishedPorts{
+		list: []swarm.PortConfig{}, index: map[string]int{}, at: map[string][]string{}, isOpen: map[string]bool{},
+	}
 	where := []string{"services", service, "ports"}
 	for _, p := range s.Ports {
 		if s.NetworkMode == network.NetworkHost && addressOf(p) != "" {
@@ -40,6 +44,12 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 	}
 	for port, at := range all.at {
 		labels[state.LabelPublish+port] = strings.Join(at, ",")
+	}
+	for port, isOpen := range all.isOpen {
+		if isOpen {
+			// A label under deploy.labels may narrow it.
+			labels[state.LabelPublish+port] = cmp.Or(labels[state.LabelPublish+port], state.AllAddresses)
+		}
 	}
 	sort.SliceStable(all.list, func(i, j int) bool { return all.list[i].PublishedPort < all.list[j].PublishedPort })
 	return all.list
@@ -64,6 +74,9 @@ func (a *publishedPorts) add(p types.ServicePortConfig, files bool) error {
 		}
 		if err := a.addOne(one, ip, files); err != nil {
 			return err
+		}
+		if port != 0 && state.Protocol(one) == swarm.PortConfigProtocolTCP {
+			a.isOpen[portName(one)] = ip == "" && p.HostIP != ""
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ const smallShop = `name: shop
 services:
   nginx:
     image: ` + images.Nginx + `
-    ports: ["8081:80"]
+    ports: ["0.0.0.0:8081:80"]
     deploy: {update_config: {monitor: 1ms}}
     x-web:
       - crm.test:80,http,allow=` + office + `
@@ -29,8 +29,9 @@ configs:
   repeat.sh: {file: ./repeat.sh}
 `
 
-// TestClosedByDefault is the short form of TestRealServers: a path inherits its site's guard, an IPv6 client gets a
-// stand-in address, and a task reaches its machine only once its service has the line that `status` names.
+// TestClosedByDefault is the short form of TestRealServers: a path inherits its site's guard, which also protects its
+// port, an IPv6 client gets a stand-in address, and a task reaches its machine only once its service has the line that
+// `status` names.
 func TestClosedByDefault(t *testing.T) {
 	s := newSwarm(t, lab.Binary(t), 1)
 	s.load(1, images.Nginx, images.Shell)
@@ -62,6 +63,8 @@ func TestClosedByDefault(t *testing.T) {
 		return err
 	})
 	check(t, visitor.checkPeer(seen))
+
+	s.wantPortGuarded(visitor)
 
 	s.wantOnlyFailures("shop_reports")
 	s.followAdvice("reports", "7001")

@@ -1,5 +1,5 @@
-// Package guards tests what a swarm keeps closed by default: the paths below a guarded site, private domains, the ports
-// of a task's machine, and the trust that a server has in its neighbors.
+// Package guards tests what a swarm keeps closed by default: the paths below a guarded site and the port behind it,
+// private domains, the ports of a task's machine, and the trust that a server has in its neighbors.
 //
 // Each machine is a network namespace, and so is the outside, whose clients have public addresses. TestClosedByDefault
 // is the short form. The other tests deploy the project in testdata/shop, with real Postfix, PostgreSQL, nginx,

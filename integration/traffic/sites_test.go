@@ -36,11 +36,11 @@ const siteStack = `services:
     networks: [inside]
     deploy: {placement: {constraints: [node.role == worker]}}
     x-web:
-      - app.test:8080,log
+      - app.test:8080,log,public
       - app.test/private:8080,strip,auth=users
       - app.test/metrics,status=404
-      - small.test:8080,http,max-body=4
-      - rpc.test:8080,h2c
+      - small.test:8080,http,max-body=4,public
+      - rpc.test:8080,h2c,public
       - plain.test:8080,http,auth=users
       - www.app.test,redirect=app.test
   caller:

@@ -7,10 +7,15 @@ const nextRelease = "0.8"
 // together with the branches that ask for them. A row that other code asks for is a variable.
 var table = []*Feature{
 	FixedAddresses,
+	GuardedPorts,
 }
 
 // FixedAddresses are the virtual IPs that a service chooses itself.
 var FixedAddresses = &Feature{Since: 8, name: "a fixed address"}
+
+// GuardedPorts has two parts: a service remembers its guarded ports, and publishing one needs an address. The label of
+// such a port may then name all addresses.
+var GuardedPorts = &Feature{Since: 8, name: "the explicit address 0.0.0.0", instead: "leave it out"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

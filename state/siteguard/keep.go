@@ -2,7 +2,6 @@ package siteguard
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -46,23 +45,21 @@ func Keep(before, after Swarm, change Change, mayChange func(service string) boo
 }
 
 // KeepInRollback gives the previous spec of a service the guards that a rollback to it would take from any URL. It
-// returns what would have been lost.
-func KeepInRollback(before Swarm, previous *swarm.ServiceSpec) []Loss {
+// returns what would have been lost, and the notes of KeepClosed.
+func KeepInRollback(before Swarm, previous *swarm.ServiceSpec) (losses []Loss, notes []string) {
 	after := before.With(previous)
-	losses := Losses(before, after, Rollback)
-	if losses == nil {
-		return nil
+	losses = Losses(before, after, Rollback)
+	if losses != nil {
+		after = Restore(before, after, after, func(service string) bool { return service == previous.Name })
+		SetSites(previous, after.Services[previous.Name].Sites)
 	}
-
-	kept := Restore(before, after, after, func(service string) bool { return service == previous.Name })
-	SetSites(previous, kept.Services[previous.Name].Sites)
-	return losses
+	return losses, KeepClosed(before, after, previous)
 }
 
 // covers reports whether a site with this host and path is at or above the URL of a loss.
 func covers(host, path string, l Loss) bool {
 	isHost := host == l.Host || host == wildcardOf(l.Host)
-	return isHost && strings.HasPrefix(l.Path+"/", path+"/")
+	return isHost && isWithin(l.Path, path)
 }
 
 // keeper is the state of Keep. It changes the map of after.

@@ -3,7 +3,11 @@ package siteguard
 import (
 	"errors"
 	"fmt"
+	"net/netip"
+	"strings"
 
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
@@ -65,4 +69,48 @@ func (l Loss) Note() string {
 		text += ", which opens it to the internet unless it has allow"
 	}
 	return text
+}
+
+// String names the path for users, and says why it is guarded.
+func (g guardedPath) String() string {
+	text := fmt.Sprintf("port %d", g.Port)
+	if g.Path != "" {
+		text = g.Path + " on " + text
+	}
+
+	if g.by == nil {
+		return text + ", which had a guard"
+	}
+	return text + ", which is guarded at " + g.by.Route()
+}
+
+// whySite returns Opening.Why for a site.
+func (b bypass) whySite(pools []netip.Prefix) reason.Message {
+	guard := "give it a guard"
+	if b.path != b.site.Path {
+		guard = "add a guarded site for " + b.site.Host + b.path
+	}
+
+	const text = "is an unguarded way to %s: %s, or %s, as in `%s`"
+	other, line := "open it with the option public", publicLine(*b.site.Site)
+	if opensToInternet(*b.site.Site) {
+		other = "admit all private clients"
+		line = strings.TrimSuffix(publicLine(keptPrivate(*b.site.Site, pools)), ",public")
+	}
+	return reason.Sprintf(text, b.to.String(), guard, other, reason.Private(line))
+}
+
+// whyPublished returns Opening.Why for a published port.
+func (b bypass) whyPublished() reason.Message {
+	port, name := b.published, "a published port"
+	if port.PublishedPort == 0 { // an address needs a number
+		port.PublishedPort = port.TargetPort%1000 + 8000
+	} else {
+		name = fmt.Sprintf("the published port %d", port.PublishedPort)
+	}
+
+	mapping := fmt.Sprintf("%d:%d", port.PublishedPort, port.TargetPort)
+	return reason.Sprintf("has %s as an unguarded way to %s: remove that port, or give it an address, as in `%s` for "+
+		"the nodes themselves or `%s` for everybody (with other clients, in the label %s)", name, b.to.String(),
+		loopback+":"+mapping, state.AllAddresses+":"+mapping, state.LabelPublish+state.PortName(port))
 }

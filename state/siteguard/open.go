@@ -13,21 +13,85 @@ import (
 // become state.Cluster.OpenRoutes in a swarm that was stored before those rules.
 func (sw Swarm) RoutesToKeepOpen() (routes []string) {
 	sw.Open = slices.Sorted(maps.Keys(sw.Routes()))
-	for _, o := range sw.OpenSites() {
-		routes = append(routes, o.Route())
+	for _, o := range sw.legacyOpenings() {
+		routes = append(routes, o.Route)
 	}
 	return routes
 }
 
-// OpenSite is a site that admits more clients than a new one would.
-type OpenSite struct {
-	sitespec.ServiceSite
-	// Why says whom it admits, and what to add. It continues a sentence that begins with the site.
+// Opening is a site or a published port that admits more clients than today's rules allow. The leader refuses new ones.
+// Those from before an upgrade stay open, as errors in status, until their next deploy.
+type Opening struct {
+	Service, Stack string
+	// Route is the site's, or "" for a published port.
+	Route string
+	// Why says whom it admits, and what to add. It continues a sentence that begins with the site, or for a published
+	// port with the service.
 	Why reason.Message
+
+	// legacy is set for a route in Swarm.Open, and bypass for the others.
+	legacy *sitespec.Site
+	bypass bypass
 }
 
-// OpenSites returns the sites in Swarm.Open that admit more clients than a new one would, sorted by route.
-func (sw Swarm) OpenSites() (open []OpenSite) {
+// Openings returns at most one opening for each site and published port.
+func (sw Swarm) Openings() []Opening {
+	all := sw.legacyOpenings()
+	if !sw.HasGuardedPorts() {
+		return all
+	}
+
+	isListed := map[*sitespec.Site]bool{}
+	for _, o := range all {
+		isListed[o.legacy] = true
+	}
+
+	sw.eachService(func(name string, p servicePorts) {
+		for _, b := range p.bypasses() {
+			o := Opening{Service: name, Stack: p.Stack, bypass: b}
+			switch {
+			case b.site == nil:
+				o.Why = b.whyPublished()
+			case isListed[b.site.Site]:
+				continue
+			default:
+				isListed[b.site.Site] = true
+				o.Route = b.site.Route()
+				o.Why = b.whySite(sw.Pools)
+			}
+			all = append(all, o)
+		}
+	})
+	return all
+}
+
+// NewOpenings returns the openings that a change is to blame for, so that an old one blocks no other change. A rollback
+// may also take back a public or a 0.0.0.0, because that opens nothing.
+func NewOpenings(before, after Swarm, change Change) []Opening {
+	all := after.Openings()
+	if all == nil {
+		return nil
+	}
+
+	earlier, present := before.Openings(), before.table()
+	return slices.DeleteFunc(all, func(o Opening) bool {
+		switch {
+		case o.legacy != nil:
+			return change == Rollback || slices.Contains(before.Services[o.Service].Sites, *o.legacy)
+		case change == Rollback:
+			return before.portsOf(o.Service, present).isOpenAt(o.bypass)
+		}
+		return slices.ContainsFunc(earlier, o.isSame)
+	})
+}
+
+func (o Opening) isSame(other Opening) bool {
+	isSameWay := o.Route == other.Route && o.bypass.published.PublishedPort == other.bypass.published.PublishedPort
+	return isSameWay && o.Service == other.Service && o.bypass.to.Port == other.bypass.to.Port
+}
+
+// legacyOpenings returns the sites in Swarm.Open that admit more clients than a new one would, sorted by route.
+func (sw Swarm) legacyOpenings() (open []Opening) {
 	if len(sw.Open) == 0 {
 		return nil
 	}
@@ -35,11 +99,11 @@ func (sw Swarm) OpenSites() (open []OpenSite) {
 	closed := sw.closed().Routes()
 	for route, is := range sw.Routes() {
 		if why := whyOpen(is, closed[route]); !why.Empty() {
-			open = append(open, OpenSite{ServiceSite: is.ServiceSite, Why: why})
+			open = append(open, Opening{Service: is.Service, Stack: is.Stack, Route: route, Why: why, legacy: is.Site})
 		}
 	}
 
-	slices.SortFunc(open, func(a, b OpenSite) int { return strings.Compare(a.Route(), b.Route()) })
+	slices.SortFunc(open, func(a, b Opening) int { return strings.Compare(a.Route, b.Route) })
 	return open
 }
 
@@ -71,9 +135,12 @@ func whyOpen(is, closed *Route) reason.Message {
 	return reason.Message{}
 }
 
-// Err returns the refusal to deploy the site as it is.
-func (o OpenSite) Err() error {
-	return &sitespec.SiteError{Route: o.Route(), Err: reason.Errorf("site %s %s", o.Route(), o.Why)}
+// Err returns the refusal to deploy the site or port as it is.
+func (o Opening) Err() error {
+	if o.Route == "" {
+		return reason.Errorf("service %s %s", o.Service, o.Why)
+	}
+	return &sitespec.SiteError{Route: o.Route, Err: reason.Errorf("site %s %s", o.Route, o.Why)}
 }
 
 // OpenAfter returns the routes that stay in state.Cluster.OpenRoutes after a change.

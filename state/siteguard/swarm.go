@@ -14,7 +14,7 @@ import (
 
 // Swarm has the sites of a swarm at one moment. Its methods never change it.
 type Swarm struct {
-	// Services are those with sites, by name.
+	// Services are those with sites or guarded ports, by name.
 	Services map[string]Service
 	// Open is state.Cluster.OpenRoutes.
 	Open []string
@@ -26,6 +26,10 @@ type Swarm struct {
 type Service struct {
 	ID, Stack string
 	Sites     []sitespec.Site
+	// Guarded is state.Service.GuardedPorts.
+	Guarded []state.GuardedPort
+	// spec has the published ports. It may be nil.
+	spec *swarm.ServiceSpec
 }
 
 // Of returns the sites in a view.
@@ -36,8 +40,12 @@ func Of(v state.View) Swarm {
 	}
 
 	for _, s := range v.Services() {
-		if sites := s.Sites(); sites != nil {
-			sw.Services[s.Spec.Name] = Service{ID: s.ID, Stack: s.Spec.Labels[state.LabelStack], Sites: sites}
+		sites := s.Sites()
+		if s.PendingDelete || len(sites)+len(s.GuardedPorts) == 0 {
+			continue
+		}
+		sw.Services[s.Spec.Name] = Service{
+			ID: s.ID, Stack: s.Spec.Labels[state.LabelStack], Sites: sites, Guarded: s.GuardedPorts, spec: &s.Spec,
 		}
 	}
 	return sw
@@ -47,9 +55,11 @@ func Of(v state.View) Swarm {
 func (sw Swarm) With(specs ...*swarm.ServiceSpec) Swarm {
 	sw = sw.clone()
 	for _, spec := range specs {
-		sw.Services[spec.Name] = Service{
-			ID: sw.Services[spec.Name].ID, Stack: spec.Labels[state.LabelStack], Sites: state.SitesOf(spec.Labels),
-		}
+		s := sw.Services[spec.Name]
+		s.Stack = spec.Labels[state.LabelStack]
+		s.Sites = state.SitesOf(spec.Labels)
+		s.spec = spec
+		sw.Services[spec.Name] = s
 	}
 	return sw
 }

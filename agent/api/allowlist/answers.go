@@ -156,7 +156,7 @@ const (
 		LostChanges{Count Uncertain Since Repaired}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
-		OpenSites{` + siteFields + `}
+		OpenSites{` + siteFields + `} OpenPorts{ServiceID Service Problem}
 		TroubledSites{` + siteFields + `} TroubledRecords{*{Zone Addresses Problem:t Command:t Unused =Reasons}}
 		LoneImages{Image NodeID Error:t =Reasons} RefusedLogins{ServiceID Error:f}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`

@@ -63,6 +63,7 @@ const (
 	CodeSiteFails     Code = "site-fails"
 	CodeSiteAuth      Code = "site-auth" // its guard does not work
 	CodeSiteOpen      Code = "site-open" // it lacks a guard that it would get today
+	CodePortOpen      Code = "port-open" // a published port bypasses a site's guard
 	CodeSiteKeys      Code = "site-keys" // few nodes have the keys of the certificates
 	CodeCertificate   Code = "certificate"
 	CodeDNSRecord     Code = "dns-record"

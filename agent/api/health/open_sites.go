@@ -13,3 +13,15 @@ func openSiteProblems(sites []api.Site) (found []Problem) {
 	}
 	return found
 }
+
+// openPortProblems does the same for published ports.
+func openPortProblems(ports []api.OpenPort) (found []Problem) {
+	for _, p := range ports {
+		found = append(found, Problem{
+			Severity: Error, Kind: KindService, ID: p.ServiceID, Name: p.Service, Text: OneLine(p.Problem),
+			Command: "meshswarm service inspect --pretty " + p.Service,
+			Code:    CodePortOpen, Topic: "open port",
+		})
+	}
+	return found
+}

@@ -117,6 +117,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, imageProblems(nodes, stats)...)
 	found = append(found, loginProblems(services, stats.RefusedLogins)...)
 	found = append(found, openSiteProblems(stats.OpenSites)...)
+	found = append(found, openPortProblems(stats.OpenPorts)...)
 	found = append(found, certificateProblems(stats.TroubledSites, now)...)
 	found = append(found, recordProblems(stats.TroubledRecords)...)
 	found = append(found, webhookProblems(stats)...)

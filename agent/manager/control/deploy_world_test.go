@@ -293,6 +293,8 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 	case "port":
 		port, _ := strconv.Atoi(value)
 		s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: uint32(port), TargetPort: 80}}}
+	case "at": // after port
+		s.Labels[state.LabelPublish+state.PortName(s.EndpointSpec.Ports[0])] = value
 	case "may-finish":
 		s.Labels[state.LabelMayFinish] = value
 	case "restart":

@@ -57,7 +57,7 @@ func TestProtectionOutlivesOtherClients(t *testing.T) {
 		copies   = state.LabelVolumeCopies + "=1 "
 		failover = state.LabelVolumeFailover + "=30s "
 		options  = state.LabelVolumeBackup + "=true " + state.LabelVolumeOffSiteEvery + "=1h "
-		site     = state.LabelWeb + "=a.test:80,allow=10.0.0.0/8 " + state.LabelProbe + "=true "
+		site     = state.LabelWeb + "=a.test:81,allow=10.0.0.0/8 " + state.LabelProbe + "=true "
 		address  = state.LabelPublish + "8080/tcp=127.0.0.1 "
 		list     = egress.Label + "=none "
 		all      = volumes + backup + copies + failover + site + address + list

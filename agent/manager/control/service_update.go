@@ -68,9 +68,11 @@ func (b *Backend) UpdateService(
 		if err != nil {
 			return nil, err
 		}
-		var kept []string
+		var kept, closed []string
 		if rollback {
-			kept, err = keepInRollback(&s.Spec, &old.Spec, b.keepGuards(cluster.Store().View(), &s.Spec)...)
+			var guards []string
+			guards, closed = b.keepGuards(cluster.Store().View(), &s.Spec)
+			kept, err = keepInRollback(&s.Spec, &old.Spec, guards...)
 		} else {
 			kept, err = b.keepProtection(&s.Spec, &old.Spec)
 		}
@@ -84,7 +86,7 @@ func (b *Backend) UpdateService(
 		if err := checkDataStays(v, s, old, rollback); err != nil {
 			return nil, err
 		}
-		changeWarnings = slices.Concat(kept, b.updateWarnings(v, s, old))
+		changeWarnings = slices.Concat(kept, closed, b.updateWarnings(v, s, old))
 		stackWarnings := b.followStack(v, s, old)
 		changeWarnings = append(changeWarnings, stackWarnings...)
 		s.KeepPorts(old, revisionsOf(v, old))

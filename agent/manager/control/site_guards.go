@@ -1,6 +1,7 @@
 package control
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,40 +13,56 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
+	"github.com/meshswarm/meshswarm/state/label"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
-// This file makes sure that no change takes a guard from a URL, unless its site has the option public. It works on the
-// whole swarm, also for a deployer, because a path has its guards from sites in any service.
+// This file makes sure that no change takes a guard from a URL, or opens a way to a guarded port, unless its user says
+// so. It works on the whole swarm, also for a deployer, because a path has its guards from sites in any service.
 
-// maxGuardRefusals limits the sites that one refusal names.
+// maxGuardRefusals limits the sites and ports that one refusal names.
 const maxGuardRefusals = 20
 
-// followGuards refuses the ops of a transaction if they take a guard from a URL. Otherwise it adds an update of the
-// swarm's object, which has the open routes. That update also makes two changes of sites conflict, each of which may
-// rely on a guard that the other removes.
+// followGuards refuses the ops of a transaction if they take a guard from a URL, or bypass one. Otherwise it gives
+// their services the guarded ports, and adds an update of the swarm's object, which has the open routes. That update
+// also makes two changes of sites conflict, each of which may rely on a guard that the other removes.
 func (b *Backend) followGuards(v state.View, ops []state.Op) ([]state.Op, error) {
-	changed, removed := changedSites(v, ops)
+	changed, removed := changedWays(v, ops)
 	if len(changed)+len(removed) == 0 {
 		return ops, nil
 	}
 
-	before := siteguard.Of(v)
-	after := before.With(changed...).Without(removed...)
-	if !before.HasGuards() && len(before.Open) == 0 {
-		return ops, nil
+	var specs []*swarm.ServiceSpec
+	for _, s := range changed {
+		specs = append(specs, &s.Spec)
 	}
+	before := sitesWith(v, specs)
+	after := before.With(specs...).Without(removed...).Remembering(before)
 
 	if !b.isPartOfDeploy {
-		isRewritten := func(o siteguard.OpenSite) bool {
-			return !slices.Contains(before.Services[o.Service].Sites, *o.Site)
-		}
-		if err := joinRefusals(b.guardRefusals(before, after, b.guardChange, "", isRewritten)); err != nil {
+		after.Open = siteguard.OpenAfter(before, after, b.guardChange)
+		// A new guard above another service's path is never refused because of that service's ports.
+		opened := siteguard.NewOpenings(before, after, b.guardChange)
+		opened = slices.DeleteFunc(opened, func(o siteguard.Opening) bool {
+			return !slices.ContainsFunc(changed, func(s *state.Service) bool { return s.Spec.Name == o.Service })
+		})
+		if err := joinRefusals(b.guardRefusals(before, after, b.guardChange, "", inForce(v, opened))); err != nil {
 			return nil, err
 		}
 	}
 
+	if feature.GuardedPorts.At(v.Level()) {
+		guarded := after.GuardedPorts()
+		for _, s := range changed {
+			s.GuardedPorts = guarded[s.Spec.Name]
+		}
+	}
+
+	if !before.HasGuards() && len(before.Open) == 0 {
+		return ops, nil
+	}
 	i := slices.IndexFunc(ops, func(op state.Op) bool { return op.Object.Kind() == state.KindCluster })
 	if i < 0 {
 		i = len(ops)
@@ -55,43 +72,76 @@ func (b *Backend) followGuards(v state.View, ops []state.Op) ([]state.Op, error)
 	return ops, nil
 }
 
-// changedSites returns the specs with which ops change the sites of services, and the services with sites that they
-// remove.
-func changedSites(v state.View, ops []state.Op) (changed []*swarm.ServiceSpec, removed []string) {
+// sitesWith returns the sites in a view. It includes the services that get these specs even if they have no site yet,
+// because their published ports matter.
+func sitesWith(v state.View, specs []*swarm.ServiceSpec) siteguard.Swarm {
+	var present []*swarm.ServiceSpec
+	for _, spec := range specs {
+		if s := v.ServiceByName(spec.Name); s != nil && !s.PendingDelete {
+			present = append(present, &s.Spec)
+		}
+	}
+	return siteguard.Of(v).With(present...)
+}
+
+// changedWays returns the services of ops that change their sites, or the published ports beside them, and the names of
+// the services with sites that ops remove.
+func changedWays(v state.View, ops []state.Op) (changed []*state.Service, removed []string) {
 	for _, op := range ops {
 		s, isService := op.Object.(*state.Service)
 		if !isService {
 			continue
 		}
 
-		var had string
+		var had swarm.ServiceSpec
 		if old := v.Service(s.ID); old != nil && !old.PendingDelete {
-			had = old.Spec.Labels[state.LabelWeb]
+			had = old.Spec
 		}
+		hadSites := had.Labels[state.LabelWeb] != ""
 
-		isRemoved := s.PendingDelete || op.Action == state.Delete
 		switch {
-		case isRemoved && had != "":
-			removed = append(removed, s.Spec.Name)
-		case !isRemoved && had != s.Spec.Labels[state.LabelWeb]:
-			changed = append(changed, &s.Spec)
+		case s.PendingDelete || op.Action == state.Delete:
+			if hadSites {
+				removed = append(removed, s.Spec.Name)
+			}
+		case had.Labels[state.LabelWeb] != s.Spec.Labels[state.LabelWeb]:
+			changed = append(changed, s)
+		case (hadSites || len(s.GuardedPorts) > 0) && !publishSame(&had, &s.Spec):
+			changed = append(changed, s)
 		}
 	}
 	return changed, removed
 }
 
-// guardRefusal is why the site of a service cannot be as a change leaves it.
+// publishSame reports whether two specs publish the same TCP ports at the same addresses.
+func publishSame(a, b *swarm.ServiceSpec) bool {
+	isAddress := func(r *label.Row) bool { return r.Key == state.LabelPublish }
+	return slices.Equal(state.PublishedTCP(a.EndpointSpec), state.PublishedTCP(b.EndpointSpec)) &&
+		maps.Equal(state.Labels.Pick(a.Labels, isAddress), state.Labels.Pick(b.Labels, isAddress)) &&
+		state.OwnNetworkOf(&a.TaskTemplate) == state.OwnNetworkOf(&b.TaskTemplate)
+}
+
+// inForce drops the published ports from openings while the swarm could not store their remedy.
+func inForce(v state.View, openings []siteguard.Opening) []siteguard.Opening {
+	if feature.GuardedPorts.At(v.Level()) {
+		return openings
+	}
+	return slices.DeleteFunc(openings, func(o siteguard.Opening) bool { return o.Route == "" })
+}
+
+// guardRefusal is why a site or port of a service cannot be as a change leaves it.
 type guardRefusal struct {
 	service string
 	err     error
 }
 
-// guardRefusals returns an error for each URL that would lose a guard. A request is also refused for each site from
-// before the upgrade that stays open, if isRewritten selects it. deployed is the stack of a deploy, or "".
+// guardRefusals returns an error for each URL that would lose a guard, and for each of the openings at another site or
+// port. deployed is the stack of a deploy, or "".
 func (b *Backend) guardRefusals(
-	before, after siteguard.Swarm, change siteguard.Change, deployed string, isRewritten func(siteguard.OpenSite) bool,
+	before, after siteguard.Swarm, change siteguard.Change, deployed string, openings []siteguard.Opening,
 ) (all []guardRefusal) {
 	isHidden := func(stack string) bool { return b.scope != nil && !b.scope.HasStack(stack) }
+	isRefused := map[string]bool{}
 	for _, l := range siteguard.Losses(before, after, change) {
 		if slices.ContainsFunc([]string{l.Was.Stack, l.Now.Stack, l.Source().Stack}, isHidden) {
 			return []guardRefusal{{err: errOthers}}
@@ -103,14 +153,12 @@ func (b *Backend) guardRefusals(
 			err = l.ErrOfOther()
 		}
 		all = append(all, guardRefusal{l.Now.Service, apierr.Invalid("%w", err)})
+		isRefused[l.Now.Route()] = true
 	}
 
-	if change == siteguard.Request {
-		after.Open = siteguard.OpenAfter(before, after, change)
-		for _, o := range after.OpenSites() {
-			if isRewritten(o) {
-				all = append(all, guardRefusal{o.Service, apierr.Invalid("%w", o.Err())})
-			}
+	for _, o := range openings {
+		if !isRefused[o.Route] {
+			all = append(all, guardRefusal{o.Service, apierr.Invalid("%w", o.Err())})
 		}
 	}
 	return all[:min(len(all), maxGuardRefusals)]
@@ -129,22 +177,33 @@ func joinRefusals(all []guardRefusal) error {
 	return err
 }
 
-// deployRefusals is guardRefusals for a whole deploy of the listed services, after which the sites are target. A
-// rollback keeps guards instead, so it is refused only if it cannot.
+// deployRefusals is guardRefusals for a whole deploy, which gives services the listed specs and removes others. It also
+// refuses the old openings of those services. A rollback keeps guards instead, so it is refused only if it cannot.
 func (b *Backend) deployRefusals(
-	now, target siteguard.Swarm, stack string, listed []string, restores bool,
+	v state.View, stack string, listed []*swarm.ServiceSpec, removed []string, restores bool,
 ) []guardRefusal {
+	now := sitesWith(v, listed)
+	target := now.With(listed...).Without(removed...).Remembering(now)
+
 	change := siteguard.Request
+	var openings []siteguard.Opening
 	if restores {
 		change = siteguard.Rollback
 		target = siteguard.Keep(now, target, change, func(name string) bool {
 			return target.Services[name].Stack == stack
 		})
+		openings = siteguard.NewOpenings(now, target, change)
+	} else {
+		target.Open = siteguard.OpenAfter(now, target, change)
+		openings = target.Openings()
 	}
 
 	// A request can list any name, and must not learn of another stack's sites by that.
-	isListed := func(o siteguard.OpenSite) bool { return o.Stack == stack && slices.Contains(listed, o.Service) }
-	return b.guardRefusals(now, target, change, stack, isListed)
+	openings = slices.DeleteFunc(openings, func(o siteguard.Opening) bool {
+		isListed := slices.ContainsFunc(listed, func(s *swarm.ServiceSpec) bool { return s.Name == o.Service })
+		return !isListed || o.Stack != stack
+	})
+	return b.guardRefusals(now, target, change, stack, inForce(v, openings))
 }
 
 // checkDeployGuards refuses a planned deploy that would end without a guard, before it changes anything.
@@ -154,50 +213,63 @@ func (b *Backend) checkDeployGuards(planned *state.Deploy) error {
 		return err
 	}
 
-	var listed []string
-	for _, l := range planned.Run.Listed {
-		listed = append(listed, l.Name)
-	}
-
-	now := siteguard.Of(whole)
-	target := deploy.SitesAfter(planned, now)
-	return joinRefusals(b.deployRefusals(now, target, planned.Stack, listed, planned.Restores != 0))
+	listed, removed := deploy.Target(planned)
+	return joinRefusals(b.deployRefusals(whole, planned.Stack, listed, removed, planned.Restores != 0))
 }
 
 // dryRunGuards is checkDeployGuards for a dry run. v is the whole swarm.
 func (b *Backend) dryRunGuards(v state.View, req api.DryRunRequest) (refused []api.Refusal) {
-	if req.Sites == nil { // the deploy is checked when it is submitted
-		return nil
-	}
-
-	isOfStack := func(s *state.Service) bool { return s.Spec.Labels[state.LabelStack] == req.Stack }
 	if b.scope != nil && !b.scope.HasStack(req.Stack) {
 		return nil // its changes are refused
 	}
 
-	var specs []*swarm.ServiceSpec
-	for name, sites := range req.Sites {
-		if s := v.ServiceByName(name); s == nil || isOfStack(s) {
-			labels := map[string]string{state.LabelStack: req.Stack, state.LabelWeb: sites}
-			specs = append(specs, &swarm.ServiceSpec{Annotations: swarm.Annotations{Name: name, Labels: labels}})
-		}
-	}
-
 	var removed []string
 	for _, c := range req.Changes {
-		if s := v.Service(c.ID); c.Do == deploy.Remove && s != nil && isOfStack(s) {
+		if s := v.Service(c.ID); c.Do == deploy.Remove && s != nil && s.Spec.Labels[state.LabelStack] == req.Stack {
 			removed = append(removed, s.Spec.Name)
 		}
 	}
 
-	now := siteguard.Of(v)
-	target := now.With(specs...).Without(removed...)
-	for _, r := range b.deployRefusals(now, target, req.Stack, slices.Collect(maps.Keys(req.Sites)), req.Restores) {
+	for _, r := range b.deployRefusals(v, req.Stack, listedSpecs(v, req), removed, req.Restores) {
 		refusal := api.NewRefusal(0, r.err)
 		refusal.Service = r.service
 		refused = append(refused, refusal)
 	}
 	return refused
+}
+
+// listedSpecs returns the specs with which the services of a dry run end.
+func listedSpecs(v state.View, req api.DryRunRequest) (listed []*swarm.ServiceSpec) {
+	specs := map[string]swarm.ServiceSpec{}
+	for name := range req.Sites {
+		specs[name] = swarm.ServiceSpec{}
+		if s := v.ServiceByName(name); s != nil {
+			specs[name] = s.Spec
+		}
+	}
+
+	for _, c := range req.Changes {
+		var spec swarm.ServiceSpec
+		if c.Kind == deploy.KindService && json.Unmarshal(c.Spec, &spec) == nil { // a change reports its own errors
+			specs[spec.Name] = spec
+		}
+	}
+
+	for name, spec := range specs {
+		if s := v.ServiceByName(name); s != nil && s.Spec.Labels[state.LabelStack] != req.Stack {
+			continue
+		}
+
+		labels := map[string]string{}
+		maps.Copy(labels, spec.Labels)
+		labels[state.LabelStack] = req.Stack
+		if sites, isListed := req.Sites[name]; isListed {
+			labels[state.LabelWeb] = sites
+		}
+		spec.Annotations = swarm.Annotations{Name: name, Labels: labels}
+		listed = append(listed, &spec)
+	}
+	return listed
 }
 
 // checkStepGuards refuses the actions of one step of a deploy if, together, they take a guard from a URL. The deploy
@@ -212,15 +284,16 @@ func (b *Backend) checkStepGuards(before, after state.View, d *state.Deploy) err
 }
 
 // keepGuards gives the previous spec of a service the guards that a rollback would take from any URL. It returns the
-// URLs with their guards, such as "auth at example.org".
-func (b *Backend) keepGuards(whole state.View, previous *swarm.ServiceSpec) (kept []string) {
-	for _, l := range siteguard.KeepInRollback(siteguard.Of(whole), previous) {
+// URLs with their guards, such as "auth at example.org", and notes about the ways to its ports that stay closed.
+func (b *Backend) keepGuards(whole state.View, previous *swarm.ServiceSpec) (kept, notes []string) {
+	losses, notes := siteguard.KeepInRollback(sitesWith(whole, []*swarm.ServiceSpec{previous}), previous)
+	for _, l := range losses {
 		isVisible := b.scope == nil || b.scope.HasStack(l.Now.Stack)
 		if isVisible && len(kept) < maxGuardRefusals {
 			kept = append(kept, l.Options()+" at "+l.URL())
 		}
 	}
-	return kept
+	return kept, notes[:min(len(notes), maxGuardRefusals)]
 }
 
 // leaveGuards returns the ops that leave the guards of a removed service to the other services of its stack. Clients
@@ -271,16 +344,18 @@ func (b *Backend) allowsByPool(s, old *state.Service) bool {
 }
 
 // describeGuards adds to each site the guards that apply to it, and returns why sites are open, by their routes.
-func describeGuards(v state.View, sites []api.Site) map[string]siteguard.OpenSite {
+func describeGuards(v state.View, sites []api.Site) map[string]siteguard.Opening {
 	sw := siteguard.Of(v)
 	routes := sw.Routes()
 	for i, s := range sites {
 		sites[i].Guards = routes[s.Route].Access()
 	}
 
-	open := map[string]siteguard.OpenSite{}
-	for _, o := range sw.OpenSites() {
-		open[o.Route()] = o
+	open := map[string]siteguard.Opening{}
+	for _, o := range sw.Openings() {
+		if o.Route != "" && routes[o.Route].Service == o.Service { // not for a site on standby
+			open[o.Route] = o
+		}
 	}
 	return open
 }

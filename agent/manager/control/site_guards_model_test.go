@@ -19,7 +19,8 @@ import (
 )
 
 // TestGuardsModel makes random deploys, rollbacks, updates and removals, as our command and Docker's do. After each
-// commit, it looks at the sites as a node does: a URL that had a guard has it still, unless its site is public.
+// commit, it looks at the sites as a node does: a URL that had a guard has it still, unless its site is public. And
+// no site or published port newly reaches a path that has had a guard on its port, unless somebody has said so.
 func TestGuardsModel(t *testing.T) {
 	seeds := 3
 	if os.Getenv("MESHSWARM_TEST_LONG") != "" {
@@ -46,10 +47,14 @@ func TestGuardsModel(t *testing.T) {
 
 var (
 	modelServices = []string{"a", "b", "c"}
-	modelRoutes   = []string{"*.%s", "w.%s", "w.%s/p", "w.%s/p/q", "w.%s/r", "v.%s/p"}
-	modelOptions  = []string{
+	modelRoutes   = []string{"*.%s", "w.%s", "w.%s/p", "w.%s/p/q", "w.%s/r", "v.%s/p", "%s", "www.other.%s"}
+	modelPaths    = []string{"/", "/p/", "/p/q/", "/r/"}
+	// modelPorts are the ways to publish a service's port 80.
+	modelPorts   = []string{"", "", "", " port=%d", " port=%d at=127.0.0.1", " port=%d at=0.0.0.0"}
+	modelOptions = []string{
 		":80", ":80", ":80", ":80,auth=users", ":80,auth=admins", ":80,allow=10.0.0.0/8", ":80,auth-url=http://login",
 		":80,auth=users,allow=10.0.0.0/8", ":80,public", ":80,public", ",status=404", ",redirect=elsewhere.test",
+		":81", ":81,auth=users",
 	}
 )
 
@@ -70,12 +75,18 @@ func (m *guardsModel) change() {
 	docker.isOtherClient = true
 	client := pick(m, []*Backend{m.backend, &docker})
 
-	switch n := m.rand.IntN(12); {
+	switch n := m.rand.IntN(15); {
+	case n >= 14:
+		m.publish(client, name)
+	case n >= 12:
+		m.removeInTwoSteps(client, name)
 	case n < 4:
 		m.deploy()
 	case n < 5 && m.files != nil:
 		defer m.checkStillPrivate(m.serveURLs(m.store.View()))
-		if _, err := m.submit(pick(m, m.files), "rollback", "prune"); err == nil {
+		file := pick(m, m.files)
+		if _, err := m.submit(file, "rollback", "prune"); err == nil {
+			m.t.Log("rollback: ", file)
 			m.settle()
 		}
 	case n < 6:
@@ -92,7 +103,7 @@ func (m *guardsModel) change() {
 // deploy tries files until the leader accepts one. No guard may then make it fail, and it ends with the file's sites,
 // or says which guard stays.
 func (m *guardsModel) deploy() {
-	for range 20 {
+	for range 200 {
 		file := m.randomFile()
 		if _, err := m.submit(file, "prune", pick(m, []string{"safe", "unsafe"})); err != nil {
 			continue
@@ -119,6 +130,12 @@ func (m *guardsModel) deploy() {
 				m.t.Errorf("service %s has the sites %s after its deploy", want.Spec.Name, sitespec.FormatSites(got))
 			}
 		}
+		for _, o := range siteguard.Of(m.store.View()).Openings() {
+			// A service may also remember a guard that one of its paths has had only while the deploy ran.
+			if o.Stack == testStack && strings.Contains(o.Why.String(), "is guarded at") {
+				m.t.Errorf("after a deploy that was accepted, %v", o.Err())
+			}
+		}
 		return
 	}
 }
@@ -131,14 +148,14 @@ func (m *guardsModel) randomFile() string {
 		if len(lines) > 0 && m.rand.IntN(2) == 0 {
 			line += " after=" + lines[0][:1]
 		}
-		lines = append(lines, line)
+		lines = append(lines, line+m.randomPort(modelServices[i]))
 	}
 
 	taken := m.store.View().ServiceByName("other").Sites()
 	for _, pattern := range modelRoutes {
 		route := fmt.Sprintf(pattern, m.domain)
 		isTaken := slices.ContainsFunc(taken, func(s sitespec.Site) bool { return s.Route() == route })
-		if !isTaken && m.rand.IntN(4) > 0 {
+		if !isTaken && m.rand.IntN(3) > 0 {
 			lines[m.rand.IntN(len(lines))] += " site=" + route + pick(m, modelOptions) + ",http"
 		}
 	}
@@ -186,8 +203,11 @@ func (m *guardsModel) update(client *Backend, name string) {
 // watchGuards compares the guards of some URLs before and after each commit.
 func (m *guardsModel) watchGuards(ctx context.Context) {
 	var before []servedURL
+	ports := portWatcher{guardsModel: m, guarded: map[taskPath]bool{}}
 	_ = m.store.Follow(ctx, func(v state.View) { before = m.serveURLs(v) }, func(commits []state.Commit) {
 		for _, c := range commits {
+			ports.check(c.View)
+
 			after := m.serveURLs(c.View)
 			for i, was := range before {
 				if now := after[i]; was.opensTo(now) {
@@ -214,6 +234,7 @@ func (m *guardsModel) checkStillPrivate(before []servedURL) {
 // servedURL is what a node does with the requests for a URL. site is nil if it has none.
 type servedURL struct {
 	url       string
+	path      string
 	site      *sitespec.ServiceSite
 	guards    []string
 	isPrivate bool
@@ -246,15 +267,17 @@ func (m *guardsModel) serveURLs(v state.View) (urls []servedURL) {
 	})
 	guards := sitespec.GuardsOf(served)
 
-	for _, name := range []string{"u." + m.domain, "v." + m.domain, "w." + m.domain} {
+	for _, prefix := range []string{"u.", "v.", "w.", "", "www.other."} {
+		name := prefix + m.domain
 		host := name
 		if !slices.ContainsFunc(served, func(s sitespec.ServiceSite) bool { return s.Host == name }) {
-			host = "*." + m.domain
+			_, parent, _ := strings.Cut(name, ".")
+			host = "*." + parent
 		}
 		isWhole := slices.ContainsFunc(served, func(s sitespec.ServiceSite) bool { return s.Route() == host })
 
-		for _, path := range []string{"/", "/p/", "/p/q/", "/r/"} {
-			u := servedURL{url: name + path, isBelowWildcard: !isWhole}
+		for _, path := range modelPaths {
+			u := servedURL{url: name + path, path: path, isBelowWildcard: !isWhole}
 			for i, s := range served {
 				isLonger := u.site == nil || len(s.Path) > len(u.site.Path)
 				if s.Host == host && strings.HasPrefix(path, s.Path+"/") && isLonger {

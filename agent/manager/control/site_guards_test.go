@@ -153,7 +153,8 @@ func TestOpenRoutesAfterUpgrade(t *testing.T) {
 			t.Helper()
 			var got []string
 			v := w.store.View()
-			for _, s := range OpenSites(v, time.Now()) {
+			sites, _ := Openings(v, time.Now())
+			for _, s := range sites {
 				if v.AssignedWeb(v.Service(s.ServiceID)).IsLegacy(sitespec.Site{Host: s.Route}) {
 					got = append(got, s.Route)
 				}
@@ -190,7 +191,7 @@ func TestOpenRoutesAfterUpgrade(t *testing.T) {
 		wantOpen("after an undo", "a.internal", "a.test/api")
 
 		w.mustDeploy(root + "api=app:3 site=a.test/api:80,auth=users site=a.internal:80,public")
-		w.mustDeploy(root + "api=app:3 site=a.test/api:80 site=a.internal:80")
+		w.mustDeploy(root + "api=app:3 site=a.test/api:80 site=a.internal:80 site=a.internal/api,status=404")
 		wantOpen("after a deploy")
 		if got := w.store.View().OpenRoutes(); len(got) > 0 {
 			t.Errorf("the swarm still has the open routes %q", got)

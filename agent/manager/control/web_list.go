@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
+	"github.com/meshswarm/meshswarm/state/siteguard"
 	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
@@ -62,12 +63,20 @@ func ListSites(v state.View, now time.Time) []api.Site {
 	return all
 }
 
-// OpenSites returns the sites that have an OpenProblem.
-func OpenSites(v state.View, now time.Time) []api.Site {
-	if len(v.OpenRoutes()) == 0 {
-		return nil
+// Openings returns the sites that have an OpenProblem, and the published ports that bypass a guard.
+func Openings(v state.View, now time.Time) (sites []api.Site, ports []api.OpenPort) {
+	openings := inForce(v, siteguard.Of(v).Openings())
+	for _, o := range openings {
+		if o.Route == "" {
+			id := v.ServiceByName(o.Service).ID
+			ports = append(ports, api.OpenPort{ServiceID: id, Service: o.Service, Problem: o.Why.String()})
+		}
 	}
-	return slices.DeleteFunc(ListSites(v, now), func(s api.Site) bool { return s.OpenProblem == "" })
+
+	if len(ports) < len(openings) {
+		sites = slices.DeleteFunc(ListSites(v, now), func(s api.Site) bool { return s.OpenProblem == "" })
+	}
+	return sites, ports
 }
 
 // wrongPort returns the warning about a task that listens elsewhere than on a site's port, if there is one.

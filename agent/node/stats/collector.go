@@ -207,7 +207,7 @@ func (c *Collector) Stats() api.Stats {
 	stats.MetricsAddr, stats.MetricsError = l.addr, l.problem
 	stats.TroubledSites = c.troubledSites()
 	v := c.cfg.Store.View()
-	stats.OpenSites = control.OpenSites(v, time.Now())
+	stats.OpenSites, stats.OpenPorts = control.Openings(v, time.Now())
 	stats.TroubledRecords = control.TroubledRecords(v)
 	restored, isReadOnly := v.Cluster().Restored()
 	stats.Restored, stats.StoresWritable = restored, !isReadOnly

@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"context"
 	"encoding/csv"
 	"fmt"
 	"maps"
@@ -11,11 +12,14 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/portrange"
 )
 
@@ -43,7 +47,11 @@ func (o *publishOption) Set(text string) error {
 	for _, p := range ports {
 		isKnown := o.known[p]
 		o.known[p] = true
-		if len(addrs) == 0 {
+
+		// Only a guarded port needs the label for all addresses, and guards are for TCP.
+		isOpen := slices.Contains(addrs, state.AllAddresses)
+		canBeGuarded := p.PublishedPort != 0 && state.Protocol(p) == swarm.PortConfigProtocolTCP
+		if len(addrs) == 0 || (isOpen && !canBeGuarded) {
 			o.ports = append(o.ports, p)
 			continue
 		}
@@ -108,8 +116,8 @@ func parsePorts(text string) ([]swarm.PortConfig, error) {
 	return ports, nil
 }
 
-// splitAddrs separates the addresses from the rest of a value of --publish. An address that means all addresses is
-// dropped.
+// splitAddrs separates the addresses from the rest of a value of --publish. If one of them means all addresses, the
+// result is only state.AllAddresses.
 func splitAddrs(text string) (plain string, addrs []string, err error) {
 	if strings.Contains(text, "=") {
 		fields, err := csv.NewReader(strings.NewReader(text)).Read()
@@ -146,7 +154,7 @@ func splitAddrs(text string) (plain string, addrs []string, err error) {
 		}
 	}
 	if len(own) < len(addrs) {
-		own = nil
+		own = []string{state.AllAddresses}
 	}
 	return plain, own, nil
 }
@@ -162,7 +170,7 @@ func publishLabel(p swarm.PortConfig) string {
 // publishedHosts are the addresses at which a service's port is open on a node; "*" for all.
 func publishedHosts(labels map[string]string, p swarm.PortConfig) []string {
 	value := labels[publishLabel(p)]
-	if value == "" {
+	if value == "" || value == state.AllAddresses {
 		return []string{"*"}
 	}
 	hosts := strings.Split(value, ",")
@@ -195,6 +203,37 @@ func (o *publishOption) addLabels(spec *swarm.ServiceSpec) {
 		if spec.Labels == nil {
 			spec.Labels = map[string]string{}
 		}
+		if slices.Contains(addrs, state.AllAddresses) {
+			addrs = []string{state.AllAddresses}
+		}
 		spec.Labels[label] = strings.Join(addrs, ",")
 	}
+}
+
+// OmitAllAddresses removes the labels that open a port at all addresses, if a swarm with this level would refuse them.
+// The port is just as open without its label, and such a swarm does not ask for it.
+func OmitAllAddresses(spec *swarm.ServiceSpec, level int) {
+	if !feature.GuardedPorts.At(level) {
+		maps.DeleteFunc(spec.Labels, namesAllAddresses)
+	}
+}
+
+func namesAllAddresses(key, value string) bool {
+	return strings.HasPrefix(key, state.LabelPublish) && value == state.AllAddresses
+}
+
+// fitAddresses is OmitAllAddresses for a command that does not know the level. It asks only if that matters.
+func fitAddresses(ctx context.Context, node *client.Client, spec *swarm.ServiceSpec) error {
+	for key, value := range spec.Labels {
+		if !namesAllAddresses(key, value) {
+			continue
+		}
+
+		level, err := api.New(node).Level(ctx)
+		if err == nil {
+			OmitAllAddresses(spec, level)
+		}
+		return err
+	}
+	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state/portrange/portrangetest"
+
+	"github.com/meshswarm/meshswarm/state"
 )
 
 func TestPublishOption(t *testing.T) {
@@ -20,7 +22,9 @@ func TestPublishOption(t *testing.T) {
 		err    string
 	}{
 		{"everywhere", []string{"8080:80"}, "8080:80/tcp/ingress", nil, ""},
-		{"also so", []string{"0.0.0.0:8080:80"}, "8080:80/tcp/ingress", nil, ""},
+		{"on purpose", []string{"0.0.0.0:8080:80"}, "8080:80/tcp/ingress",
+			map[string]string{label + "8080/tcp": "0.0.0.0"}, ""},
+		{"UDP needs no label", []string{"0.0.0.0:53:53/udp"}, "53:53/udp/ingress", nil, ""},
 		{"an address", []string{"127.0.0.1:5432:5432"}, "5432:5432/tcp/ingress",
 			map[string]string{label + "5432/tcp": "127.0.0.1"}, ""},
 		{"IPv6", []string{"[::1]:5353:53/udp"}, "5353:53/udp/ingress",
@@ -132,5 +136,18 @@ func TestPublishRemove(t *testing.T) {
 	}
 	if left := changePorts(ports, nil, rm.Value()); len(left) != 1 || left[0].TargetPort != 8080 {
 		t.Errorf("left are %+v", left)
+	}
+}
+
+// Managers of the last release refuse the label with all addresses.
+func TestOmitAllAddresses(t *testing.T) {
+	for level, want := range map[int]int{state.Oldest: 1, state.Level: 2} {
+		var spec swarm.ServiceSpec
+		spec.Labels = map[string]string{state.LabelPublish + "80/tcp": "0.0.0.0", state.LabelPublish + "81/tcp": "::1"}
+
+		OmitAllAddresses(&spec, level)
+		if len(spec.Labels) != want {
+			t.Errorf("at level %d, the labels are %v, want %d of them", level, spec.Labels, want)
+		}
 	}
 }

@@ -65,6 +65,9 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 	if err := addSiteDefaults(c.Context, node, &spec, c.IsSet); err != nil {
 		return err
 	}
+	if err := fitAddresses(c.Context, node, &spec); err != nil {
+		return err
+	}
 	var create swarm.ServiceCreateOptions
 	if o.registryAuth {
 		if create.EncodedRegistryAuth, err = image.RegistryAuth(o.image); err != nil {
@@ -121,6 +124,9 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	had.ContainerSpec = new(pointer.Value(had.ContainerSpec)) // the change is made in place
 	change := specChange{o: o, set: c.IsSet, node: node, spec: &service.Spec}
 	if err := change.apply(c.Context); err != nil {
+		return err
+	}
+	if err := fitAddresses(c.Context, node, &service.Spec); err != nil {
 		return err
 	}
 	if c.IsSet("web-add") {

@@ -43,7 +43,7 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 		return nil
 	}
 	var err error
-	if _, o.hasOpenMachines, err = api.New(node).LevelAndMachines(ctx); err != nil {
+	if o.level, o.hasOpenMachines, err = api.New(node).LevelAndMachines(ctx); err != nil {
 		return err
 	}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
 
 // DeployCommand is `meshswarm deploy` and `meshswarm stack deploy`.
@@ -157,6 +158,9 @@ func loadForDeploy(ctx context.Context, p *command.Program, node *client.Client,
 	}
 	if err := o.askDefaults(ctx, node, stack.Name); err != nil {
 		return nil, errors.Join(obstacles, err)
+	}
+	for i := range stack.Services {
+		service.OmitAllAddresses(&stack.Services[i].Spec, o.level)
 	}
 	known = o.found.Noted
 	return stack, obstacles

@@ -46,9 +46,16 @@ func (plan *stackPlan) keepGuards() {
 
 	isListed := func(name string) bool { return plan.service(name) != nil }
 	kept := siteguard.Restore(before, after, after, isListed)
+	var specs []*swarm.ServiceSpec
 	for i := range plan.stack.Services {
 		spec := &plan.stack.Services[i].Spec
 		siteguard.SetSites(spec, kept.Services[spec.Name].Sites)
+		specs = append(specs, spec)
+	}
+
+	present, restored := plan.swarmSites()
+	for _, note := range siteguard.KeepClosed(present, restored, specs...) {
+		fmt.Fprintln(plan.p.Err, "note: "+note)
 	}
 }
 

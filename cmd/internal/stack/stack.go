@@ -243,6 +243,8 @@ type Options struct {
 	found *stackdefaults.Stack
 	// hasOpenMachines is set by askDefaults if the swarm has services that still reach all ports of their machines.
 	hasOpenMachines bool
+	// level is the swarm's.
+	level int
 	// files has the positions of what has been loaded.
 	files *compose.Project
 	imageChoices

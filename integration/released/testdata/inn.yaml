@@ -14,10 +14,13 @@ services:
       - inn.internal:8080,http,allow=192.0.2.0/24
       - inn.internal/api:8080,http
       - inn.internal/hooks:8080,http,public
-      - lobby.internal:8080,http
       - office.internal:8080,http,allow=10.0.0.0/8
       - staff.internal:8080,http,allow=10.232.0.0/13
     volumes: ["/var/cache/front"]
+  lobby:
+    <<: *small
+    command: [serve]
+    x-web: lobby.internal:8080,http
   desk:
     <<: *small
     secrets:

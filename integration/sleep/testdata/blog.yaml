@@ -20,7 +20,7 @@ services:
     configs: [{source: post, mode: 0755}]
     depends_on: [db]
     volumes: ["posts:/data"]
-    x-web: ["blog.test:8080,http", "private.test:8080,http,allow=192.0.2.1"]
+    x-web: ["blog.test:8080,http,public", "private.test:8080,http,allow=192.0.2.1"]
     networks: [default, shared]
 
 configs:

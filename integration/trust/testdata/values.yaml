@@ -25,7 +25,7 @@ services:
     devices: [{source: /dev/hush/../null, target: /dev/hush, permissions: rw}]
     healthcheck: {test: [CMD, hush]}
     networks: {app: {interface_name: hush}}
-    ports: [{target: 80, published: "18762", app_protocol: hush}]
+    ports: [{target: 80, published: "18762", host_ip: 0.0.0.0, app_protocol: hush}]
     secrets: [{source: key, x-env: hush}, from_file]
     configs: [settings]
     volumes:
