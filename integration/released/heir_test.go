@@ -57,7 +57,8 @@ func TestReleasedHeir(t *testing.T) {
 
 		lab.ExpectProblem(t, health.CodeBackupGap)
 		lab.ExpectProblem(t, health.CodeVolumeCopy) // the path of annex_gallery is gone
-		lab.ExpectProblem(t, health.CodeSiteOpen, "idle.internal", "lobby.internal") // 0.7 had it on a guarded port
+		// In the data of 0.7, lobby.internal is on a guarded port.
+		lab.ExpectProblem(t, health.CodeSiteOpen, "idle.internal", "lobby.internal")
 		lab.ExpectProblem(t, health.CodeMachinePort, "inn_desk")
 		lab.ExpectProblem(t, health.CodeTasksMissing, "annex_gallery", "annex_till", "guest-2_gate")
 		h.node = start(t, f)
