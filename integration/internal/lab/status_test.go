@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +24,9 @@ func (e *endedTest) Name() string      { return e.name }
 func (e *endedTest) Cleanup(f func())  { e.cleanups = append(e.cleanups, f) }
 func (e *endedTest) Error(args ...any) { e.failure += fmt.Sprint(args...) }
 func (e *endedTest) Failed() bool      { return e.failure != "" }
+
+// Output discards the warning that the machine is overloaded. These tests exceed limits on purpose, on a fake clock.
+func (e *endedTest) Output() io.Writer { return io.Discard }
 
 func (e *endedTest) Context() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
