@@ -16,6 +16,9 @@
 //     configured by calls instead of WireGuard's text protocol.
 //   - The initiations of two nodes do not cross, which would leave them without a session, or with one that works in
 //     one direction. Lost messages of a handshake are sent again soon (exchange.go).
+//   - A copy of the peer's latest initiation is answered until its session is confirmed, where WireGuard stays silent.
+//     The copy may be a replay, so it changes no session and no path: the same response goes to the peer's Route again,
+//     at most 50 times a second.
 //   - The goroutine that has read a few packets also encrypts and sends them, or decrypts and writes them. Workers get
 //     only what keeps a processor busy (worker.go, serial_queue.go).
 //   - The packets that wait are limited, for each peer and in all, and a buffer is as large as a packet (pools.go).
