@@ -7,7 +7,7 @@ runs:
     - id: series
       shell: bash
       run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1.x/p' go.mod >>"$GITHUB_OUTPUT"
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with:
         go-version: ${{ steps.series.outputs.version }}
         check-latest: true
