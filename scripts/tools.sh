@@ -28,10 +28,11 @@ needs=(
   /usr/lib/systemd/systemd:systemd dbus-daemon:dbus /usr/share/pam-configs/systemd:libpam-systemd # real shutdowns
   mmdebstrap:mmdebstrap mount:mount                                                # clean systems
 )
-# Programs in Go that Debian 12 lacks, each with its package in conda-forge and its module.
+# Programs in Go that Debian 12 lacks, each with its package in conda-forge and its module. Compose stays at the version
+# of the recorded measurements: `go install` refuses its latest releases, whose go.mod excludes modules.
 declare -A conda=([rclone]='rclone>=1.65' [oauth2-proxy]='oauth2-proxy>=7.15' [docker-compose]='docker-compose=2.29')
 declare -A module=(
-  [rclone]=github.com/rclone/rclone@v1.68.2                      # the S3 server for snapshots
+  [rclone]=github.com/rclone/rclone@v1.76.1                      # the S3 server for snapshots
   [oauth2-proxy]=github.com/oauth2-proxy/oauth2-proxy/v7@v7.15.6 # a login in front of a site
   [docker-compose]=github.com/docker/compose/v2/cmd@v2.29.7      # only for benchmarks
 )

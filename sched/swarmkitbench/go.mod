@@ -5,7 +5,7 @@ go 1.27.4
 require (
 	github.com/docker/docker v28.5.2+incompatible
 	github.com/meshswarm/meshswarm v0.0.0
-	github.com/moby/swarmkit/v2 v2.1.2
+	github.com/moby/swarmkit/v2 v2.1.3
 )
 
 require (
@@ -17,7 +17,7 @@ require (
 	github.com/containerd/errdefs v1.0.0 // indirect
 	github.com/distribution/reference v0.7.0 // indirect
 	github.com/docker/go-connections v0.8.2 // indirect
-	github.com/docker/go-events v0.0.0-20190806004212-e31b211e4f1c // indirect
+	github.com/docker/go-events v0.1.0 // indirect
 	github.com/docker/go-metrics v0.1.0 // indirect
 	github.com/docker/go-units v0.5.0 // indirect
 	github.com/fatih/color v1.19.0 // indirect

@@ -19,7 +19,7 @@ scripts/tools.sh pasta:passt slirp4netns:slirp4netns rootlesskit:rootlesskit new
 export CGO_ENABLED=0
 programs=$PWD/bin/peers
 mkdir -p "$programs"
-tap=github.com/containers/gvisor-tap-vsock tapversion=v0.8.9
+tap=github.com/containers/gvisor-tap-vsock tapversion=v0.9.1
 if [ "$(cat "$programs/tapversion" 2>/dev/null)" != $tapversion ]; then
   say "building gvisor-tap-vsock"
   if GOBIN=$programs go install -trimpath $tap/cmd/gvproxy@$tapversion && GOBIN=$programs go install -trimpath $tap/cmd/vm@$tapversion; then
