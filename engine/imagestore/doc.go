@@ -45,6 +45,7 @@
 //	pull.go       pulling an image; push.go: sending one to its registry
 //	client.go     what a name means in a registry, and the manifests that need no second download
 //	source.go     mirrors; registry.go: requests to a registry; transport.go: their TLS, retries and limits
+//	              token_server.go: token servers at private addresses
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
 //	              single_layers.go: layers for other nodes, and archives without the lower ones
 //	checkpoint.go the lower layers in a root file system; recycle.go: the next version of the image begins with them

@@ -34,19 +34,25 @@ func isInsecure(ctx context.Context, host string, list []string) bool {
 	if bare == "localhost" || slices.Contains(list, host) {
 		return true
 	}
-	addr, err := netip.ParseAddr(bare)
-	addrs := []netip.Addr{addr}
-	if err != nil {
-		ctx, cancel := context.WithTimeout(ctx, lookupTime)
-		defer cancel()
-		addrs, _ = lookup(ctx, "ip", bare) // the connection reports it
-	}
-	return slices.ContainsFunc(addrs, func(a netip.Addr) bool {
+	return slices.ContainsFunc(addressesOf(ctx, host), func(a netip.Addr) bool {
 		return a.Unmap().IsLoopback() || slices.ContainsFunc(list, func(l string) bool {
 			network, err := netip.ParsePrefix(l)
 			return err == nil && network.Contains(a.Unmap())
 		})
 	})
+}
+
+// addressesOf returns the addresses of a registry's host, which may have a port.
+func addressesOf(ctx context.Context, host string) []netip.Addr {
+	bare := (&url.URL{Host: host}).Hostname()
+	if addr, err := netip.ParseAddr(bare); err == nil {
+		return []netip.Addr{addr}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, lookupTime)
+	defer cancel()
+	addrs, _ := lookup(ctx, "ip", bare) // the connection reports it
+	return addrs
 }
 
 // wire carries all requests to a registry and its token server, below the library that logs in.
@@ -86,6 +92,11 @@ func (b *backoff) again(ctx context.Context) bool {
 
 // RoundTrip repeats a request that a server is too busy for, and limits what is read of the answer.
 func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
+	r, err := t.withoutAlias(r)
+	if err != nil {
+		return nil, err
+	}
+
 	// The library would try it without TLS for private addresses, which Docker does not.
 	if r.URL.Host == t.host && r.URL.Scheme != "https" && !t.insecure {
 		return nil, fmt.Errorf("the registry %s has no TLS, and is none of the insecure registries", t.host)
@@ -112,6 +123,8 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
+		t.aliasTokenServer(r.Context(), resp.Header)
+
 		wait, again := pauses.next(retryafter.Pause(resp.Header, time.Now()))
 		if !busy(resp.StatusCode) || once || !again {
 			if busy(resp.StatusCode) {
