@@ -47,7 +47,7 @@ var apiCases = []conformanceCase{
 			p.expect(t, "dd if=/dev/zero of=/v/a bs=1M count=10 2>/dev/null; stat -c %s /v/a", "3145728")
 		},
 	}, {
-		name: "network/a server at port 53",
+		name: "networks/a server at port 53",
 		service: `
 			user: "1000:1001"
 			command: [httpd, -f, -p, "0.0.0.0:53", -h, /www]`,

@@ -30,8 +30,8 @@ scripts/release/build-last.sh >/dev/null
 # The accounts may not be able to read this checkout.
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-go run ./integration/internal/images/load -make meshswarm-example/{shell,applications}:1
-cp -rH --parents examples docs bin/released bin/images/{shell,applications}.tar integration/builds/testdata "$dir"
+go run ./integration/internal/images/load -make meshswarm-example/{shell,applications,nameservers}:1
+cp -rH --parents examples docs bin/released bin/images/{shell,applications,nameservers}.tar integration/builds/testdata "$dir"
 cp "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/bin/meshswarm"
 [ -z "$refuse" ] || CGO_ENABLED=0 go build -o "$dir/bin/closed" ./integration/internal/closed/run
 chmod -R go+rX "$dir"

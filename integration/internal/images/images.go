@@ -49,6 +49,8 @@ const (
 	Servers = "meshswarm-example/servers:1"
 	// Mail has Postfix and Dovecot (`sh /postfix`, `sh /dovecot`), PostgreSQL and tcpdump. It is made only by name.
 	Mail = "meshswarm-example/mail:1"
+	// NameServers has dnsmasq, Knot and Unbound. It is made only by name.
+	NameServers = "meshswarm-example/nameservers:1"
 	// Wiki has MediaWiki (`sh /mediawiki`) and MariaDB (`sh /mariadb`), for a benchmark. It is made only by name.
 	Wiki = "meshswarm-example/wiki:1"
 	// Shell, Apt and Languages are the base images of integration/builds. They are made only by name.
@@ -100,6 +102,7 @@ var recipes = []recipe{
 	{name: Daemons, file: "daemons.tar", make: makeDaemons, rare: true, changes: []string{`CMD ["sh"]`}},
 	{name: Servers, file: "servers.tar", make: makeServers, rare: true, changes: baseChanges},
 	{name: Mail, file: "mail.tar", make: makeMail, rare: true, changes: baseChanges},
+	{name: NameServers, file: "nameservers.tar", make: makeNameServers, rare: true, changes: baseChanges},
 	{name: Wiki, file: "wiki.tar", make: makeWiki, rare: true, changes: baseChanges},
 	{name: Shell, file: "shell.tar", make: makeShell, rare: true, changes: baseChanges},
 	{name: Apt, file: "apt.tar", make: makeApt, rare: true, changes: baseChanges},

@@ -27,6 +27,16 @@ func makeServers(ctx context.Context, b *Builder, tarPath string) error {
 	})
 }
 
+// makeNameServers makes an image of dnsmasq, Knot and Unbound, and of getent for look-ups through the C library.
+func makeNameServers(ctx context.Context, b *Builder, tarPath string) error {
+	return b.makeDebian(ctx, "nameservers", tarPath, debian{
+		packages: []string{"busybox", "dnsmasq-base", "knot", "unbound", "libc-bin"},
+		shell:    true,
+		programs: []string{"/usr/sbin/dnsmasq", "/usr/sbin/knotd", "/usr/sbin/unbound", "/usr/bin/getent"},
+		add:      map[string]string{"/tmp/": ""},
+	})
+}
+
 var postfixPrograms = []string{
 	"/usr/lib/postfix/sbin/master", "/usr/lib/postfix/sbin/smtpd", "/usr/lib/postfix/sbin/cleanup",
 	"/usr/lib/postfix/sbin/qmgr", "/usr/lib/postfix/sbin/trivial-rewrite", "/usr/lib/postfix/sbin/discard",

@@ -49,7 +49,9 @@ var Preparations = map[Need]Preparation{
 		Do:    `scripts/engine.sh start "$ENGINE_DIR"`,
 		Undo:  `scripts/engine.sh stop "$ENGINE_DIR"`,
 	},
-	ServerImages: {After: []Need{Images}, Do: load + " -make meshswarm-example/{prometheus,rabbitmq,servers}:1"},
+	ServerImages: {
+		After: []Need{Images}, Do: load + " -make meshswarm-example/{prometheus,rabbitmq,servers,nameservers}:1",
+	},
 	NewestPostgres: {
 		After: []Need{Images}, Do: load + " meshswarm-example/postgres-newest:1", Program: "micromamba",
 	},
