@@ -39,6 +39,7 @@ func Main() {
 	}
 	PostponeGC()
 	locks.Share()
+	allowRouteEvents()
 	seccheck.Initialize() // now, while the gofer is still starting: gVisor would wait for that first
 	cli.Run(nil, map[util.SubCommand]string{boot{new(sentrycmd.Boot)}: "", plainBoot{}: ""}, nil)
 }

@@ -51,7 +51,7 @@ var Table = []Row{
 		Tests: Tests{Packages: labs("upgrade"), Tagged: Alone, Short: true}},
 	{Name: "rootless-docker", Turn: Exclusive, Setting: ordinary(Docker), Tests: basic("traffic services")},
 	{Name: "rootless-podman", Turn: Exclusive, Setting: ordinary(Podman, mainJob...), Tests: basic("engines")},
-	{Name: "rootless-gvisor", Setting: ordinary(GVisor), Tests: basic("engines")},
+	{Name: "rootless-gvisor", Setting: ordinary(GVisor), Tests: basic("engines network")},
 	{Name: "rootless-closed", Turn: Beside, Setting: ordinary(Closed), Tests: basic("network volumes")},
 	{Name: "mixed", Setting: ordinary(Docker), Tests: Tests{Packages: labs("engines"), Tagged: Mixed}},
 
