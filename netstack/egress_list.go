@@ -34,8 +34,8 @@ func (e *egressProxy) judge(src netip.Addr, dst netip.AddrPort, protocol string,
 	}
 	leaves := mayLeave(t, src, dst.Addr()) && e.mayLeaveIPv6Only(src, dst.Addr())
 	leaves = leaves && !e.run.proxy.standIns.has(dst.Addr()) && !e.isMetadata(dst)
-	filter, attached := e.run.proxy.filterOf(src)
-	if !attached || (!leaves && v.site == nil) {
+	filter, maySend := e.run.proxy.filterOf(src)
+	if !maySend || (!leaves && v.site == nil) {
 		return verdict{closed: true}
 	}
 	to := e.destination(dst)
@@ -110,9 +110,9 @@ func (e *egressProxy) destination(to netip.AddrPort) firewall.Destination {
 
 // filterOf implements proxy.filterOf. A link's last packets may arrive after it was detached, and must not count as
 // those of a task without a list. After a handover, the next process applies the lists.
-func (n *Netstack) filterOf(task netip.Addr) (filter *firewall.Filter, attached bool) {
+func (n *Netstack) filterOf(task netip.Addr) (filter *firewall.Filter, maySend bool) {
 	if l := n.fabric.link(task); l != nil {
-		return l.cfg.Egress, true
+		return l.cfg.Egress, !l.isInternal()
 	}
 	return nil, n.successor.Load() != nil
 }
@@ -175,7 +175,7 @@ func (p *predecessor) disownUnlisted(r *proxyRun, tasks map[netip.Addr]*Link) (o
 	return orphans
 }
 
-// filter returns the filter of a DNS client, and false if the client's link has gone.
+// filter returns the filter of a DNS client, and false if the client is internal, or its link has gone.
 func (v *dnsView) filter(client netip.Addr) (*firewall.Filter, bool) {
 	if v.atGateway {
 		return v.proxy.filterOf(client)
@@ -185,8 +185,8 @@ func (v *dnsView) filter(client netip.Addr) (*firewall.Filter, bool) {
 
 // AdmitQuery implements filteredView of package dns.
 func (v *dnsView) AdmitQuery(client netip.Addr, name string) bool {
-	filter, attached := v.filter(client)
-	return attached && filter.AdmitQuery(name)
+	filter, maySend := v.filter(client)
+	return maySend && filter.AdmitQuery(name)
 }
 
 // Learn implements filteredView of package dns.

@@ -16,7 +16,10 @@ func (v *dnsView) Site(name string) netip.Addr {
 	if !t.isSite(name) {
 		return netip.Addr{}
 	}
-	ids, _ := v.networks()
+	ids, internal := v.networks()
+	if internal {
+		return netip.Addr{}
+	}
 	for _, id := range ids {
 		if n := t.networks[id]; n != nil && !n.Internal && len(n.Gateways) > 0 {
 			return n.Gateways[max(slices.IndexFunc(n.Gateways, netip.Addr.Is4), 0)]

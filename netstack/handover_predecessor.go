@@ -103,7 +103,25 @@ func (p *predecessor) owns(own *proxy, ip []byte, h *packet.Info) bool {
 		delete(p.staying, c)
 		return false
 	}
-	return p.has(c)
+	return p.has(c) && !own.leavesInternalTask(c)
+}
+
+// leavesInternalTask reports whether an internal task has opened a connection to the outside or to a site. An earlier
+// process may have allowed that. This one's stack resets it.
+func (p *proxy) leavesInternalTask(c Tuple) bool {
+	if l := p.link(c.Remote.Addr()); l == nil || !l.isInternal() {
+		return false
+	}
+
+	p.awaitTakeover()
+	r, t := p.live.Load(), p.tables()
+	if r == nil {
+		return false
+	}
+
+	isClient := r.publish.state.Load().hasTask(taskPort{"tcp", c.Remote})
+	staysOnNode := t.gateways[c.Local.Addr()] != nil && t.SitePorts[c.Local.Port()] == nil
+	return !isClient && !staysOnNode
 }
 
 // maySend reports whether a task may send a datagram to the outside.

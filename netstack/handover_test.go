@@ -28,6 +28,7 @@ type machine struct {
 	tasks    map[string]*netstacktest.Stack
 	tcp, udp uint16
 	egress   *firewall.Filter // of the next agent's links
+	internal bool             // the same
 
 	mu      sync.Mutex
 	sockets map[string]*os.File
@@ -131,12 +132,14 @@ func (m *machine) start(t *testing.T, from *testAgent) *testAgent {
 	n.proxy.limits = patientLimits
 	a := &testAgent{wholeNode: &wholeNode{Netstack: n, self: addr(node1)}}
 	a.set(m.tables)
+	internal := m.internal
 	for task, f := range m.devices {
 		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 3)
 		if err == nil {
 			file := os.NewFile(uintptr(fd), "")
 			_, err = n.Attach(LinkConfig{
 				TaskID: task, NetworkID: "a", Addrs: addrs(task), Kind: TUN, File: file, Egress: m.egress,
+				Internal: func() bool { return internal },
 			})
 		}
 		if err != nil {

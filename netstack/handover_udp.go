@@ -67,6 +67,9 @@ func (p *publisher) restoreUDP(h *Handover) {
 		if f == nil {
 			continue
 		}
+		if _, maySend := p.run.proxy.filterOf(v.Task.Addr()); v.Outbound && !maySend {
+			continue
+		}
 		if !f.backend.Node.IsValid() {
 			var err error
 			if f.conn, err = p.run.ip.dialUDP(v.Source, v.Task); err != nil {

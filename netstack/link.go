@@ -55,6 +55,9 @@ type LinkConfig struct {
 	// Egress limits where the task may connect outside its networks; nil allows everything. After a change of its list,
 	// the next SetTables ends the connections that are now forbidden.
 	Egress *firewall.Filter
+	// Internal reports whether all of the task's own networks are internal; nil means no. The task then only answers
+	// clients, even through its link to the ingress network.
+	Internal func() bool
 }
 
 // FlowKey identifies a connection of a task. Client is the task's end, and VIP the other end, whatever that is.
@@ -94,6 +97,8 @@ type Link struct {
 func (l *Link) Close() error { return l.f.detach(l) }
 
 func (l *Link) owns(a netip.Addr) bool { return slices.Contains(l.cfg.Addrs, a) }
+
+func (l *Link) isInternal() bool { return l.cfg.Internal != nil && l.cfg.Internal() }
 
 // network returns the link's network in t, or nil. Only the reader calls it.
 func (l *Link) network(t *tables) *network {

@@ -62,7 +62,7 @@ type proxy struct {
 	isTask func(netip.Addr) bool
 	// link returns the link that has an address, or nil.
 	link func(netip.Addr) *Link
-	// filterOf returns the filter of a task's address, and false if the task may send nothing.
+	// filterOf returns the filter of a task's address, and false if the task may only answer clients.
 	filterOf func(netip.Addr) (*firewall.Filter, bool)
 
 	applyMu    sync.Mutex // one apply at a time, and none while run begins or ends

@@ -111,7 +111,7 @@ func (a *allocator) network(id string) (*networkInfo, error) {
 }
 
 // needsIngress returns the ingress network if tasks are attached to it, too: when a port is published on all nodes,
-// and when none of their own networks leads outside though they need it (no network at all, or host-mode ports).
+// when they have no network at all, and when host-mode ports lead to tasks whose own networks are all internal.
 func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swarm.EndpointSpec) (*networkInfo, error) {
 	published, host := publishes(e)
 	internal := true
@@ -120,8 +120,8 @@ func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swa
 			internal = false
 		}
 	}
-	needsWayOut := len(configs) == 0 || (internal && host)
-	if !published && !needsWayOut {
+	published = published || (internal && host && len(configs) > 0)
+	if !published && len(configs) > 0 {
 		return nil, nil
 	}
 	in := a.b.ingress

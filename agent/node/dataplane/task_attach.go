@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
@@ -35,7 +37,7 @@ type attachment struct {
 	// container share the address of their name servers, so each server answers for the networks of all these tasks.
 	container string
 	networks  []string
-	internal  bool // all of the task's networks are internal
+	internal  bool // all of the task's own networks are internal
 	egress    *firewall.Filter
 }
 
@@ -96,23 +98,54 @@ func (a *TaskAttacher) connect(
 	att *attachment, t state.AssignedTask, h *sandbox.Handover, flows []netstack.FlowKey,
 ) error {
 	att.container, _ = state.AttachedTo(&t.Spec)
-	att.internal = len(executor.LocalNetworks(&t.Spec)) == 0
+	for _, d := range h.Devices {
+		att.networks = append(att.networks, d.NetworkID)
+	}
+	att.internal = isInternal(&t.Spec, att.networks, a.plane.Assignments.Network)
+
 	for i := range h.Devices {
 		d := &h.Devices[i]
 		c := linkConfig(t.Task.ID, *d, swapsOf(t, *d), flows)
 		c.Sockets, c.Egress = h.TaskSockets, att.egress
+		if n, ok := a.plane.Assignments.Network(d.NetworkID); att.internal && (!ok || n.Ingress) {
+			c.Internal = func() bool { return a.staysInternal(att) }
+		}
 		d.File = nil // the link owns the file from here on
 		link, err := a.plane.Stack.Attach(c)
 		if err != nil {
 			return fmt.Errorf("attach %s: %w", d.Name, err)
 		}
 		att.closers = append(att.closers, link)
-		if n, ok := a.plane.Assignments.Network(d.NetworkID); ok && !n.Internal {
-			att.internal = false
-		}
-		att.networks = append(att.networks, d.NetworkID)
 	}
 	return a.serveDNS(att, t, h)
+}
+
+// isInternal reports whether all of a task's own networks are internal. The ingress network is not its own, and leads
+// outside only for a service that has no other.
+func isInternal(spec *swarm.TaskSpec, networks []string, find func(id string) (state.AssignedNetwork, bool)) bool {
+	if len(executor.LocalNetworks(spec)) > 0 {
+		return false
+	}
+
+	hasOwn := spec.NetworkAttachmentSpec != nil // a container that has left its last network stays inside
+	for _, id := range networks {
+		n, isKnown := find(id)
+		if isKnown && !n.Internal && !n.Ingress {
+			return false
+		}
+		hasOwn = hasOwn || !n.Ingress
+	}
+	return hasOwn
+}
+
+// staysInternal reports whether an internal attachment still is. A container may join another network as it runs.
+func (a *TaskAttacher) staysInternal(att *attachment) bool {
+	if att.container == "" {
+		return true
+	}
+
+	_, internal := a.shared(att)
+	return internal
 }
 
 // shared returns the networks of all tasks that connect the same container as att, and whether all are internal.
