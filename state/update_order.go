@@ -51,6 +51,9 @@ func WhyNotBeside(spec *swarm.TaskSpec, e *swarm.EndpointSpec) string {
 	if slices.ContainsFunc(portsOf(e), func(p swarm.PortConfig) bool { return !Ingress(p) && p.PublishedPort != 0 }) {
 		return "it has a host-mode port"
 	}
+	if OwnNetworkOf(spec) == "host" { // it may listen at ports that it does not publish
+		return "it is in the host network"
+	}
 	if len(devices.Of(spec)) > 0 { // a serial port has one user, and two versions of a model may not fit into one GPU
 		return "it has a device"
 	}

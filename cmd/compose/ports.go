@@ -32,7 +32,12 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 		list: []swarm.PortConfig{}, index: map[string]int{}, at: map[string][]string{}, isOpen: map[string]bool{},
 	}
 	where := []string{"services", service, "ports"}
+	var ignored []string
 	for _, p := range s.Ports {
+		if s.NetworkMode == network.NetworkHost && isRenumbered(p) {
+			ignored = append(ignored, fmt.Sprintf("%s:%d", p.Published, p.Target))
+			continue
+		}
 		if s.NetworkMode == network.NetworkHost && addressOf(p) != "" {
 			l.caution(where, "port %s: address %s has no effect: with network_mode host the program itself chooses "+
 				"where it listens", p.Published, p.HostIP)
@@ -41,6 +46,10 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 		if err := all.add(p, len(l.config.ConfigFiles) > 1); err != nil {
 			l.errorAbout(where, "%w", err)
 		}
+	}
+	if len(ignored) > 0 {
+		l.caution(where, "the port mapping %s has no effect, as under Compose: with network_mode host, clients "+
+			"connect to the port on which the program itself listens", shortList(slices.Compact(ignored)))
 	}
 	for port, at := range all.at {
 		labels[state.LabelPublish+port] = strings.Join(at, ",")
@@ -53,6 +62,19 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 	}
 	sort.SliceStable(all.list, func(i, j int) bool { return all.list[i].PublishedPort < all.list[j].PublishedPort })
 	return all.list
+}
+
+// isRenumbered reports whether a port is published under another number than its own.
+func isRenumbered(p types.ServicePortConfig) bool {
+	return !slices.Contains([]string{"", "0", fmt.Sprint(p.Target)}, p.Published)
+}
+
+// shortList names the first of several mappings, because a range has thousands.
+func shortList(mappings []string) string {
+	if len(mappings) == 1 {
+		return mappings[0]
+	}
+	return fmt.Sprintf("%s (and %d more)", mappings[0], len(mappings)-1)
 }
 
 // add adds a port or a range. A port may occur several times, each time with another address. files is set if several

@@ -9,7 +9,6 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/system"
 	"github.com/docker/go-connections/nat"
 
 	"github.com/meshswarm/meshswarm/state"
@@ -19,12 +18,14 @@ import (
 // A service may use one of the engine's own networks (state.OwnNetworkOf). Its task still has a sandbox, for secrets
 // and configs. But the task's container runs outside of it, and the engine provides network, names and published ports.
 
-// checkOwnNetwork rejects ports that clients cannot reach: the host network of a rootless engine is not the machine's.
-func checkOwnNetwork(own string, e *swarm.EndpointSpec, info system.Info) error {
+// checkOwnNetwork rejects ports that clients cannot reach: the host network of rootless Docker is not the machine's.
+// That of the built-in engine and of Podman is, with or without root.
+func checkOwnNetwork(own string, e *swarm.EndpointSpec, info Engine) error {
 	publishes := e != nil && len(e.Ports) > 0
-	if publishes && own == network.NetworkHost && hasSecurityOption(info, "rootless") {
-		return reason.Errorf("this node's engine is rootless: its host network is a namespace of its own, where "+
-			"nobody reaches port %d; publish it from a network of the swarm", e.Ports[0].TargetPort)
+	isRootlessDocker := !info.Builtin() && !info.Podman && hasSecurityOption(info.Info, "rootless")
+	if publishes && own == network.NetworkHost && isRootlessDocker {
+		return reason.Errorf("this node's engine is rootless Docker: its host network is a namespace of its own, "+
+			"where nobody reaches port %d; publish it from a network of the swarm", e.Ports[0].TargetPort)
 	}
 	return nil
 }

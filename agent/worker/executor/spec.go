@@ -113,7 +113,7 @@ func (c *controller) checkEngine(spec *swarm.ContainerSpec, info Engine) error {
 	if err := c.checkGaps(spec, info); err != nil {
 		return err
 	}
-	return checkOwnNetwork(state.OwnNetworkOf(&c.task.Spec), c.task.EndpointSpec, info.Info)
+	return checkOwnNetwork(state.OwnNetworkOf(&c.task.Spec), c.task.EndpointSpec, info)
 }
 
 // checkGaps rejects what the engine would silently ignore. The scheduler avoids such nodes, if it knows.

@@ -191,18 +191,22 @@ func TestCheckRuntime(t *testing.T) {
 	}
 }
 
-// The host network of a rootless engine is not that of the machine.
+// The host network of rootless Docker is not that of the machine.
 func TestOwnNetworkOfRootlessEngine(t *testing.T) {
-	rootless := system.Info{SecurityOptions: []string{"name=seccomp,profile=builtin", "name=rootless"}}
+	rootless := Engine{Info: system.Info{SecurityOptions: []string{"name=seccomp,profile=builtin", "name=rootless"}}}
+	builtin, podman := rootless, rootless
+	builtin.ID, podman.Podman = BuiltinID, true
 	ports := &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80, PublishedPort: 80}}}
 	for _, c := range []struct {
 		own   string
 		ports *swarm.EndpointSpec
-		info  system.Info
+		info  Engine
 		fails bool
 	}{
 		{"host", ports, rootless, true},
-		{"host", ports, system.Info{}, false},
+		{"host", ports, Engine{}, false},
+		{"host", ports, builtin, false},
+		{"host", ports, podman, false},
 		{"host", nil, rootless, false},
 		{"bridge", ports, rootless, false},
 		{"", ports, rootless, false},

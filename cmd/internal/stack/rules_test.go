@@ -373,8 +373,8 @@ func TestRefusedBefore(t *testing.T) {
 			"cannot be bound to 127.0.0.1",
 		},
 		{
-			"port %d cannot be published as", "    ports: [\"8080:80\"]\n    network_mode: host",
-			"cannot be published as 8080",
+			"port %d cannot be published as", "    ports: [{target: 80, published: 8080, mode: host}]\n" +
+				"    networks: [h]\nnetworks: {h: {name: host, external: true}}", "cannot be published as 8080",
 		},
 		// Containers.
 		{"ContainerSpec: image reference must be provided", `  b: {init: true}`, "neither an image nor a build"},
