@@ -39,7 +39,7 @@ func TestNonsenseIsRefused(t *testing.T) {
 
 func TestUnknownLabels(t *testing.T) {
 	for key, want := range map[string]string{
-		"meshswarm.wbe":          "meshswarm.egress, meshswarm.volumes.* and meshswarm.publish.PORT/PROTOCOL",
+		"meshswarm.wbe":          "meshswarm.egress, meshswarm.volumes.*, meshswarm.publish.PORT/PROTOCOL",
 		"meshswarm.volumes.copy": "for volumes there are meshswarm.volumes.wait, .copies, .every, ",
 		state.LabelWebKeys:       "unknown label " + state.LabelWebKeys,
 		"meshswarm-stack.later":  "<nil>",

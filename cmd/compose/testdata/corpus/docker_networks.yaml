@@ -5,7 +5,7 @@ services:
     networks:
       front: {aliases: [www, site]}
       back:
-      existing: {ipv4_address: 10.1.1.1}
+      existing:
   list: {image: b, networks: [back, default]}
 networks:
   front:

@@ -1,3 +1,4 @@
+# docker: docker ignores ipv4_address
 services:
   web:
     image: a
