@@ -27,7 +27,7 @@ var allowedSyscalls seccomp.SyscallRules
 //go:linkname insert gvisor.dev/gvisor/pkg/sentry/fsimpl/lock.(*LockSet).lock
 func insert(_ *lock.LockSet, owner lock.UniqueID, pid int32, _ lock.LockType, _ lock.LockRange) error
 
-// The sentry's seccomp filter is compiled from these rules, either in advance by the engine or by the sentry itself.
+// The sentry compiles its seccomp filter from these rules.
 func init() {
 	allowedSyscalls.Add(unix.SYS_FLOCK, seccomp.MatchAll{})
 	for _, command := range []seccomp.EqualTo{unix.F_OFD_GETLK, unix.F_OFD_SETLK, unix.F_OFD_SETLKW} {

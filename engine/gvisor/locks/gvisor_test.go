@@ -10,8 +10,8 @@ import (
 	"gvisor.dev/gvisor/runsc/boot/filter/config"
 )
 
-// The sentry's filter allows locks also when the sentry compiles it. Without directfs it allows no call that could
-// leave a directory whose descriptor the gofer has given away for its locks.
+// The sentry's filter allows locks. Without directfs it allows no call that could leave a directory whose descriptor
+// the gofer has given away for its locks.
 func TestFilter(t *testing.T) {
 	systrap, err := platform.Lookup("systrap")
 	if err != nil {
