@@ -57,8 +57,7 @@ func TestReleasedHeir(t *testing.T) {
 
 		lab.ExpectProblem(t, health.CodeBackupGap)
 		lab.ExpectProblem(t, health.CodeVolumeCopy) // the path of annex_gallery is gone
-		// In the data of 0.7, lobby.internal is on a guarded port.
-		lab.ExpectProblem(t, health.CodeSiteOpen, "idle.internal", "lobby.internal")
+		lab.ExpectProblem(t, health.CodeSiteOpen, "idle.internal")
 		lab.ExpectProblem(t, health.CodeMachinePort, "inn_desk")
 		lab.ExpectProblem(t, health.CodeTasksMissing, "annex_gallery", "annex_till", "guest-2_gate")
 		h.node = start(t, f)
@@ -244,7 +243,15 @@ func (h *heir) testRotated(t *testing.T) {
 		}
 	}
 
-	h.deployUnchanged(t, h.external.Path("heir/inn/compose.yaml"), "inn")
+	// The project of 0.7 needs the changelog's step for a site on a guarded port.
+	const lobby = "- lobby.internal:8080,http"
+	file := h.external.Path("heir/inn/compose.yaml")
+	text := strings.Replace(string(h.external.Read(t, "heir/inn/compose.yaml")), lobby, lobby+",allow=127.0.0.0/8", 1)
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	h.deployUnchanged(t, file, "inn")
 	h.await(t, "the second pin", "exec", "inn_front", "/small", "cat", "/run/secrets/pin")
 }
 

@@ -14,6 +14,7 @@ import (
 const formerProject = `services:
   app:
     image: ` + images.Probe + `
+    ports: ["0.0.0.0:8202:8080"] # the last release refuses the label for this address
     container_name: former
     entrypoint: []
     configs: [script]

@@ -77,6 +77,8 @@ func TestUpgrade(t *testing.T) {
 	u.restart(t, 2, u.Binary)
 	u.change(t, 1) // old, under an old leader
 	u.change(t, 2) // new, under an old leader
+	deployAgain()
+	u.On(t, 2, "service", "update", "--detach", "--publish-add", "0.0.0.0:8201:8080", "web")
 	u.behind(t, 2, "node1", "node3", "node4")
 	u.restart(t, 4, u.Binary)
 	u.change(t, 2)
