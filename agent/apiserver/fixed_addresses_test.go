@@ -64,3 +64,38 @@ func TestFixedAddressesAreChecked(t *testing.T) {
 		}
 	}
 }
+
+// In a shared network, a fixed address could take the place of another stack's service.
+func TestDeployerFixesAddressesOnlyInItsStack(t *testing.T) {
+	t.Parallel()
+	sw := startStacks(t)
+	cluster := sw.leader.store.View().Cluster().Clone()
+	cluster.Level = state.Level
+	sw.leader.change(t, cluster)
+
+	for name, n := range map[string]struct{ stack, subnet string }{
+		"shop_lan": {"shop", "10.9.0.0/24"},
+		"proxy":    {"", "10.9.1.0/24"},
+	} {
+		options := network.CreateOptions{
+			Driver: "overlay", IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: n.subnet}}},
+		}
+		if n.stack != "" {
+			options.Labels = map[string]string{state.LabelStack: n.stack}
+		}
+		if _, err := sw.admin.NetworkCreate(t.Context(), name, options); err != nil {
+			t.Fatal(err)
+		}
+	}
+	code, _, text := raw(t, socketOf(sw.admin), "POST", "/meshswarm/networks/proxy/share", `{"Stacks":["shop"]}`)
+	wantAnswer(t, "sharing", 204, "")(code, text)
+
+	create := func(network, addr string) (int, string) {
+		s := stackSpec("shop", "dns")
+		s.Labels[state.LabelFixedAddresses] = addr
+		s.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: network}}
+		return sw.send(t, "POST /services/create", s)
+	}
+	wantAnswer(t, "a shared network", 403, "10.9.1.53 needs an admin")(create("proxy", "10.9.1.53"))
+	wantAnswer(t, "its own network", 201, "ID")(create("shop_lan", "10.9.0.53"))
+}

@@ -39,6 +39,8 @@ func TestInternalNetworkWithPorts(t *testing.T) {
 	m := lab.NewMachinesWithEngines(t, 2)
 	e := &egressLab{Machines: m, outside: newOutside(t, m), t: t}
 	e.startLastRelease()
+	m.On(2, "network", "rm", "--force", "ingress")
+	m.On(2, "network", "create", "--ingress", "--ipv6", "ingress")
 
 	file := filepath.Join(t.TempDir(), "compose.yaml")
 	if err := os.WriteFile(file, []byte(closedStack), 0o644); err != nil {
@@ -96,6 +98,8 @@ func (e *egressLab) checkWaysOut() {
 	for probe, works := range map[string]string{
 		"tcp 203.0.113.1:80":                                       "open",
 		"udp " + echoUDP + ":7000 echo":                            "echo",
+		"tcp [2001:db8:2::1]:80":                                   "open",
+		"udp [2001:db8:2::1]:7000 echo":                            "echo",
 		"ping 203.0.113.1":                                         "pong",
 		"lookup api.example.com":                                   "203.0.113.1",
 		"lookup api.example.com A " + gateway + ":53":              "203.0.113.1",
