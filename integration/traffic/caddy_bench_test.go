@@ -45,10 +45,7 @@ func BenchmarkSitesAgainstCaddy(b *testing.B) {
 	skiptest.Program(b, "wrk", "wrk")
 	skiptest.Program(b, "h2load", "nghttp2-client")
 	m, dir := lab.NewMachines(b, 2), peerDirectory(b)
-	m.Swarm(1)
-	nginxSite(m, dir, "near", "--constraint=node.hostname==node1")
-	nginxSite(m, dir, "slow", "--constraint=node.hostname==node1", "--cap-add=NET_ADMIN")
-	nginxSite(m, dir, "away", "--constraint=node.hostname==node2")
+	startSites(m, dir)
 	for i := 1; i <= 2; i++ {
 		onMachine(b, m, i, dir, "nginx", "-c", dir+"/back.conf")
 	}
@@ -107,6 +104,14 @@ func putResults(b *testing.B, section, text string) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// startSites starts a swarm of two machines, with a site for each way to a task.
+func startSites(m *lab.Machines, dir string) {
+	m.Swarm(1)
+	nginxSite(m, dir, "near", "--constraint=node.hostname==node1")
+	nginxSite(m, dir, "slow", "--constraint=node.hostname==node1", "--cap-add=NET_ADMIN")
+	nginxSite(m, dir, "away", "--constraint=node.hostname==node2")
 }
 
 // nginxSite creates a service with the backend of peerDirectory, at https://localhost/NAME.

@@ -99,16 +99,17 @@ bench_relay() {
   measure firewalls Relay 1 30m "${@:-${record[@]}}"
 }
 
-## sites *     sites beside Caddy, nginx and Traefik
+## sites *     sites beside Caddy, nginx and Traefik; BENCH='-before PATH' compares with another binary instead
 bench_sites() {
-  local proxies=$PWD/bin/proxies
+  local proxies=$PWD/bin/proxies pattern=Sites
   scripts/tools.sh wrk:wrk h2load:nghttp2-client nginx:nginx knotd:knot
   if [ ! -x "$proxies/bin/traefik" ] && command -v micromamba >/dev/null; then
     micromamba create -y -p "$proxies" -c conda-forge traefik caddy
   fi
   load_images nginx probe site tools
 
-  PATH=$proxies/bin:$PATH measure traffic Sites 5 45m "${@:-${record[@]}}"
+  [[ " $*" != *" -before"* ]] || pattern=SitesAgainstBefore
+  PATH=$proxies/bin:$PATH measure traffic "$pattern" 5 45m "${@:-${record[@]}}"
 }
 
 ## sleep       the first byte from a sleeping stack, and what the key costs. ONLY=Crowd runs 200 stacks on 3 GiB instead
