@@ -34,7 +34,7 @@ func TestLeaveWhileWaitingForNetwork(t *testing.T) {
 	defer engine.Close()
 	cfg := config.Config{
 		DataDir: t.TempDir(), Socket: filepath.Join(t.TempDir(), "s"), Logger: slog.New(slog.DiscardHandler),
-		Flags: config.Flags{ListenAddr: "192.0.2.77:2377", DockerHost: "tcp://" + engine.Listener.Addr().String()},
+		ListenAddr: "192.0.2.77:2377", DockerHost: "tcp://" + engine.Listener.Addr().String(),
 	}
 	if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).
 		Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {

@@ -18,7 +18,7 @@ func TestEngineIsKept(t *testing.T) {
 		t.Helper()
 		t.Setenv(client.EnvOverrideHost, env)
 		d, err := newDaemon(t.Context(), config.Config{
-			DataDir: data, Socket: socket, Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: flag},
+			DataDir: data, Socket: socket, ListenAddr: "127.0.0.1:1", DockerHost: flag,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -27,7 +27,7 @@ import (
 func lostManager(t *testing.T) *raftRecovery {
 	t.Helper()
 	s := config.Settings{
-		Config: config.Config{DataDir: filepath.Join(t.TempDir(), "data"), Logger: slog.New(slog.DiscardHandler)},
+		DataDir: filepath.Join(t.TempDir(), "data"), Logger: slog.New(slog.DiscardHandler),
 	}
 	s.ElectionTimeout = time.Millisecond
 	s.Advertise = netip.MustParseAddrPort("127.0.0.1:8")

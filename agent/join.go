@@ -81,7 +81,7 @@ func becomeMember(ctx context.Context, o *order) (*member, error) {
 
 // newMember returns a node that has just created or joined a swarm.
 func newMember(s config.Settings, identity *secrets.Identity) *member {
-	return &member{Stored: config.Stored{Level: state.Oldest}, settings: s, identity: identity}
+	return &member{Level: state.Oldest, settings: s, identity: identity}
 }
 
 // notYet is the error of a member that cannot resume yet, because the machine lacks an address, or its clock is not

@@ -18,7 +18,7 @@ import (
 )
 
 func TestMemberWaitsForItsClock(t *testing.T) {
-	cfg := config.Config{DataDir: t.TempDir(), Socket: "/s", Flags: config.Flags{ListenAddr: "127.0.0.1:1"}}
+	cfg := config.Config{DataDir: t.TempDir(), Socket: "/s", ListenAddr: "127.0.0.1:1"}
 	id := secretstest.IdentityAt(t, secretstest.Authority(t), "n1", secrets.RoleWorker, time.Now().Add(48*time.Hour),
 		time.Hour)
 	if err := id.Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
@@ -52,7 +52,7 @@ func TestTokenOfMember(t *testing.T) {
 		"before a change of CAs": {known, token(secretstest.Authority(t)), false},
 		"another swarm":          {unknown, token(secretstest.Authority(t)), true},
 	} {
-		s := config.Settings{Config: config.Config{Join: tc.join, Token: tc.token}}
+		s := config.Settings{Join: tc.join, Token: tc.token}
 		err := checkToken(t.Context(), s, config.Stored{Managers: []string{known}}, id)
 		if tc.refused != (err != nil) || (err != nil && !strings.Contains(err.Error(), "meshswarm leave --force")) {
 			t.Errorf("%s: %v", name, err)
@@ -100,8 +100,8 @@ func TestPortsTaken(t *testing.T) {
 func TestMemberWaitsForItsNetwork(t *testing.T) {
 	for _, listen := range []string{"192.0.2.77:2377", "nosuch0:2377"} {
 		for _, member := range []bool{true, false} {
-			cfg := config.Config{DataDir: t.TempDir(), Socket: "/s", Logger: slog.New(slog.DiscardHandler)}
-			cfg.ListenAddr = listen
+			cfg := config.Config{DataDir: t.TempDir(), Socket: "/s", Logger: slog.New(slog.DiscardHandler),
+				ListenAddr: listen}
 			if member {
 				if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).
 					Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {

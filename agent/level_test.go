@@ -26,7 +26,7 @@ func TestDowngradeIsRefused(t *testing.T) {
 		}
 		_, err = newDaemon(t.Context(), config.Config{
 			DataDir: dir, Socket: filepath.Join(t.TempDir(), "s"),
-			Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: "unix:///nowhere"},
+			ListenAddr: "127.0.0.1:1", DockerHost: "unix:///nowhere",
 		})
 		if refused := errors.Is(err, state.ErrNewer); refused != (level > state.Level) {
 			t.Errorf("level %d: %v", level, err)

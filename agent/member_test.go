@@ -13,7 +13,7 @@ import (
 // After a demotion nothing is left of the manager's state, copies that were put aside included, and the node's file no
 // longer says that it is in the quorum.
 func TestRemoveManagerState(t *testing.T) {
-	s := config.Settings{Config: config.Config{DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}
+	s := config.Settings{DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
 	if err := os.MkdirAll(s.Path(datadir.Raft, "snapshots"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestRemoveManagerState(t *testing.T) {
 	if err := os.MkdirAll(s.Path(datadir.Raft), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	m := &member{settings: s, Stored: config.Stored{RaftMember: true, RaftDamage: "damaged"}}
+	m := &member{settings: s, RaftMember: true, RaftDamage: "damaged"}
 	if err := m.removeManagerState(); err != nil {
 		t.Fatal(err)
 	}

@@ -135,7 +135,7 @@ func newDaemon(ctx context.Context, cfg config.Config) (*daemon, error) {
 	}
 	d := &daemon{
 		cfg:          whole,
-		process:      process{sockets: new(handover.Sockets)},
+		sockets:      new(handover.Sockets),
 		orders:       make(chan *order, 1),
 		down:         make(chan struct{}, 1),
 		ended:        make(chan struct{}),

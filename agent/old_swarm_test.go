@@ -117,7 +117,7 @@ func TestTakeoverNeedsACurrentSwarm(t *testing.T) {
 
 func TestOldLeaderEndsTheSession(t *testing.T) {
 	session, end := context.WithCancelCause(t.Context())
-	s := &leaderSession{end: end, member: &member{Stored: config.Stored{Level: state.Oldest}}}
+	s := &leaderSession{end: end, member: &member{Level: state.Oldest}}
 
 	s.setLevel(state.Oldest)
 	if session.Err() != nil {

@@ -23,7 +23,7 @@ func TestReleasedMetrics(t *testing.T) {
 	all := &everyMetric{Registry: prometheus.NewRegistry()}
 	d, err := newDaemon(t.Context(), config.Config{
 		DataDir: dir, Socket: filepath.Join(dir, "s"), Registry: all,
-		Flags: config.Flags{DockerHost: "unix://" + filepath.Join(dir, "engine"), ListenAddr: "127.0.0.42"},
+		DockerHost: "unix://" + filepath.Join(dir, "engine"), ListenAddr: "127.0.0.42",
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestReleasedMetrics(t *testing.T) {
 		today[f.GetName()] = strings.Join(append([]string{strings.ToLower(f.GetType().String())}, labels...), " ")
 	}
 	releasedtest.Check(t, "metrics", today, func(was, now string) bool {
-		for _, word := range strings.Fields(was) {
+		for word := range strings.FieldsSeq(was) {
 			if !slices.Contains(strings.Fields(now), word) {
 				return false
 			}

@@ -149,10 +149,8 @@ func runReleased(t *testing.T, f *releaseddatatest.DataDir) {
 	ready := make(chan config.Info, 1)
 	d, err := newDaemon(t.Context(), config.Config{
 		DataDir: f.Dir, Socket: filepath.Join(dir, "s"), NoSwarm: true, Ready: func(i config.Info) { ready <- i },
-		Flags: config.Flags{
-			DockerHost: "unix://" + filepath.Join(dir, "engine"),
-			ListenAddr: control.Addr().String(), DataPathPort: uint16(mesh.LocalAddr().(*net.UDPAddr).Port),
-		},
+		DockerHost: "unix://" + filepath.Join(dir, "engine"),
+		ListenAddr: control.Addr().String(), DataPathPort: uint16(mesh.LocalAddr().(*net.UDPAddr).Port),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -40,7 +40,7 @@ func TestHealthLacks(t *testing.T) {
 
 // If the last node reported its new level on trial, the swarm would refuse the old program that it may go back to.
 func TestLevelOnTrial(t *testing.T) {
-	trial := &takeover{release: release{Level: state.Level - 1}, judged: make(chan struct{})}
+	trial := &takeover{Level: state.Level - 1, judged: make(chan struct{})}
 	if got := trial.level(); got != state.Level-1 {
 		t.Errorf("on trial: %d", got)
 	}
@@ -74,7 +74,7 @@ func TestSocketsStayOnTheWayBack(t *testing.T) {
 			}
 			bubbletest.Test(t, func(t *testing.T) {
 				events := make(chan parent.Event)
-				d := &daemon{process: process{sockets: new(handover.Sockets)}}
+				d := &daemon{sockets: new(handover.Sockets)}
 				d.cfg.Logger, d.cfg.Parent = slog.New(slog.DiscardHandler), &parent.Client{Next: true, Events: events}
 				d.upgrader = newUpgrader(d)
 				over := &takeover{listeners: []int{fd}, judged: make(chan struct{})}

@@ -235,14 +235,13 @@ func (cf *containerFiles) whileStopped(ctx context.Context, c *ctr, do func(hold
 	defer c.files.Unlock()
 	cf.table.mu.Lock()
 	changed := c.Running || c.removing
-	h := &ctr{standsFor: c, record: record{
+	h := &ctr{standsFor: c,
 		ID: newID(), Name: c.Name, Image: c.Image, Mounts: c.Mounts, guesses: c.guesses, IDs: cf.runtimes.ids.Key(),
 		Config: &container.Config{User: c.Config.User, Env: c.Config.Env, Labels: c.Config.Labels},
 		HostConfig: &container.HostConfig{
 			NetworkMode: "none", ReadonlyRootfs: c.HostConfig.ReadonlyRootfs, Tmpfs: c.HostConfig.Tmpfs,
 			Mounts: c.HostConfig.Mounts, Runtime: c.HostConfig.Runtime, Init: new(true), // without a command, it waits
-		},
-	}}
+		}}
 	cf.table.mu.Unlock()
 	if changed {
 		return errdefs.Conflict(fmt.Errorf("container %s has been started or removed meanwhile: try again", c.ID))

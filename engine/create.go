@@ -42,7 +42,7 @@ func (cr *creator) ContainerCreate(
 		return out, err
 	}
 	c := &ctr{
-		record:  record{ID: newID(), Created: time.Now().UTC(), Config: cfg, HostConfig: host},
+		ID: newID(), Created: time.Now().UTC(), Config: cfg, HostConfig: host,
 		changed: make(chan struct{}),
 	}
 	c.dir = cr.runtimes.dir.path("c", c.ID[:12])

@@ -35,10 +35,9 @@ func reopen(t *testing.T, dir string) *Engine {
 // withData adds a container that has written the file "row" to its own files, and to the volume "data".
 func withData(t *testing.T, e *Engine) (*ctr, *vol) {
 	t.Helper()
-	c := &ctr{changed: make(chan struct{}), record: record{
+	c := &ctr{changed: make(chan struct{}),
 		ID: newID(), Direct: true, Config: &container.Config{}, HostConfig: &container.HostConfig{},
-		Mounts: []container.MountPoint{{Type: mount.TypeVolume, Name: "data"}},
-	}}
+		Mounts: []container.MountPoint{{Type: mount.TypeVolume, Name: "data"}}}
 	c.dir = e.dir.path("c", c.ID[:12])
 	x, err := e.volumes.use(t.Context(), "data", "", nil, nil, c.ID, false)
 	noErrors(t, err, os.MkdirAll(shim.Changes(c.dir), 0o700), e.table.add(c, "db"))

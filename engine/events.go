@@ -17,10 +17,10 @@ const keptEvents = 256
 type eventLog struct {
 	mu   sync.Mutex
 	last []events.Message
-	subs map[chan interface{}]filters.Args
+	subs map[chan any]filters.Args
 }
 
-func newEventLog() *eventLog { return &eventLog{subs: map[chan interface{}]filters.Args{}} }
+func newEventLog() *eventLog { return &eventLog{subs: map[chan any]filters.Args{}} }
 
 func (l *eventLog) add(kind events.Type, action events.Action, id string, attributes map[string]string) {
 	now := time.Now()
@@ -46,7 +46,7 @@ func (l *eventLog) add(kind events.Type, action events.Action, id string, attrib
 }
 
 func matchesEvent(f filters.Args, m events.Message) bool {
-	for _, kind := range strings.Fields("config container daemon network node plugin secret service volume") {
+	for kind := range strings.FieldsSeq("config container daemon network node plugin secret service volume") {
 		if !f.Contains(kind) {
 			continue
 		}
@@ -71,7 +71,7 @@ func matchesEvent(f filters.Args, m events.Message) bool {
 }
 
 // SubscribeToEvents implements Docker's system backend.
-func (l *eventLog) SubscribeToEvents(since, until time.Time, f filters.Args) ([]events.Message, chan interface{}) {
+func (l *eventLog) SubscribeToEvents(since, until time.Time, f filters.Args) ([]events.Message, chan any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var past []events.Message
@@ -83,7 +83,7 @@ func (l *eventLog) SubscribeToEvents(since, until time.Time, f filters.Args) ([]
 			past = append(past, m)
 		}
 	}
-	ch := make(chan interface{}, keptEvents)
+	ch := make(chan any, keptEvents)
 	if until.IsZero() || until.After(time.Now()) {
 		l.subs[ch] = f
 	}
@@ -91,7 +91,7 @@ func (l *eventLog) SubscribeToEvents(since, until time.Time, f filters.Args) ([]
 }
 
 // UnsubscribeFromEvents implements Docker's system backend.
-func (l *eventLog) UnsubscribeFromEvents(ch chan interface{}) {
+func (l *eventLog) UnsubscribeFromEvents(ch chan any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.subs, ch)

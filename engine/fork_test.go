@@ -18,7 +18,7 @@ func testConfinedChecks(t *testing.T, e *testEngine) {
 	strict := container.HostConfig{
 		CapDrop: []string{"ALL"}, CapAdd: []string{"CHOWN"}, SecurityOpt: []string{"no-new-privileges"},
 		GroupAdd: []string{"44"}, OomScoreAdj: 700,
-		Resources: container.Resources{Ulimits: []*container.Ulimit{{Name: "nofile", Soft: 300, Hard: 300}}},
+		Ulimits: []*container.Ulimit{{Name: "nofile", Soft: 300, Hard: 300}},
 	}
 	for name, c := range map[string]struct {
 		user string

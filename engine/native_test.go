@@ -230,7 +230,7 @@ func testCopyOntoMount(t *testing.T, e *testEngine) {
 
 // testCrash: the kernel does not end a first process with a fault while that is traced.
 func testCrash(t *testing.T, e *testEngine) {
-	host := container.HostConfig{Resources: container.Resources{PidsLimit: new(int64(100))}}
+	host := container.HostConfig{PidsLimit: new(int64(100))}
 	if got := e.once(t, container.Config{Cmd: []string{"crash"}}, host); got.code != 139 {
 		t.Errorf("a container with a fault: %+v", got)
 	}

@@ -163,17 +163,14 @@ func (s *step) describe() error {
 		NetworkMode: "none", Init: new(true), OomScoreAdj: 1000, ShmSize: cmp.Or(s.ShmSize, 64*units.MiB),
 		ExtraHosts: append([]string{stepHostname + ":127.0.0.1"}, s.ExtraHosts...),
 		DNS:        []string{sandbox.DNSAddr}, Tmpfs: map[string]string{},
-		Resources: container.Resources{
-			Memory: cmp.Or(s.Memory, total/2), PidsLimit: new(int64(stepPids)), Ulimits: s.Ulimits,
-		},
+		Memory: cmp.Or(s.Memory, total/2), PidsLimit: new(int64(stepPids)), Ulimits: s.Ulimits,
 	}
 	if s.gVisor && !s.r.runtimes.plain() {
 		host.Runtime = BuiltinRuntime
 	}
-	s.c = &ctr{build: true, record: record{
+	s.c = &ctr{build: true,
 		ID: newID(), Name: "build", Image: s.Image.String(), IDs: s.r.runtimes.ids.Key(), HostConfig: host,
-		Config: &container.Config{Hostname: stepHostname, WorkingDir: s.Dir, User: "0:0"},
-	}}
+		Config: &container.Config{Hostname: stepHostname, WorkingDir: s.Dir, User: "0:0"}}
 	s.c.dir = s.r.runtimes.dir.path("c", s.c.ID[:12])
 	for _, warning := range s.r.runtimes.lowerUlimits(s.c) {
 		fmt.Fprintln(s.Output, "warning:", warning)

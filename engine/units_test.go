@@ -17,11 +17,10 @@ import (
 )
 
 func TestContainerFilters(t *testing.T) {
-	c := &ctr{record: record{
+	c := &ctr{
 		ID: "0123456789abcdef", Name: "web.1", Image: "sha256:abc", Running: true, Started: time.Now(),
 		Config:     &container.Config{Image: "web:1", Labels: map[string]string{"a": "b"}},
-		HostConfig: &container.HostConfig{}, Mounts: []container.MountPoint{{Name: "data", Destination: "/data"}},
-	}}
+		HostConfig: &container.HostConfig{}, Mounts: []container.MountPoint{{Name: "data", Destination: "/data"}}}
 	for f, want := range map[[2]string]bool{
 		{"label", "a"}: true, {"label", "a=b"}: true, {"label", "a=c"}: false,
 		{"name", "web"}: true, {"name", "^/web.1$"}: true, {"name", "^web.1$"}: true, {"name", "db"}: false,
@@ -103,9 +102,9 @@ func TestEtcFiles(t *testing.T) {
 
 // A container that runs without a health would count as ready.
 func TestHealthStartsWithTheContainer(t *testing.T) {
-	c := &ctr{record: record{Running: true, Config: &container.Config{
+	c := &ctr{Running: true, Config: &container.Config{
 		Healthcheck: &container.HealthConfig{Test: []string{"CMD", "true"}},
-	}}}
+	}}
 	if h := c.stateLocked().Health; h == nil || h.Status != container.Starting {
 		t.Errorf("before the first check the health is %v", h)
 	}
@@ -153,7 +152,7 @@ func TestRunWaitsForHandlers(t *testing.T) {
 func TestStopEndsWithTheEngine(t *testing.T) {
 	base, cancel := context.WithCancel(t.Context())
 	cancel()
-	c := &ctr{dir: t.TempDir(), record: record{ID: "c", Running: true, Config: &container.Config{}}}
+	c := &ctr{dir: t.TempDir(), ID: "c", Running: true, Config: &container.Config{}}
 	e := engineWith(c)
 	e.table.base = base
 	if err := e.ContainerStop(t.Context(), "c", container.StopOptions{}); !errors.Is(err, errStopping) {

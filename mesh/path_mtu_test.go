@@ -52,7 +52,7 @@ func TestPathMTU(t *testing.T) {
 			skip <- err
 			return
 		}
-		link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "wire", MTU: 9000}, PeerName: "end"}
+		link := &netlink.Veth{Name: "wire", MTU: 9000, PeerName: "end"}
 		self := &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 1).To4(), Mask: net.CIDRMask(24, 32)}}
 		far := &net.IPNet{IP: net.IPv4(198, 51, 100, 0).To4(), Mask: net.CIDRMask(24, 32)}
 		for _, step := range []func() error{

@@ -210,7 +210,7 @@ func testRelayWithoutUDP(t *testing.T) {
 // FuzzPathMessages: whatever a peer sends is read as it was written, or refused.
 func FuzzPathMessages(f *testing.F) {
 	a := netip.MustParseAddrPort("[2001:db8::1]:5")
-	f.Add(pong{ping: ping{path: 1, sentAt: 2, sent: 3, large: true}, received: 4, seen: a}.encode())
+	f.Add(pong{path: 1, sentAt: 2, sent: 3, large: true, received: 4, seen: a}.encode())
 	f.Add(candidates{a, netip.MustParseAddrPort("192.0.2.1:6")}.encode())
 	f.Add(moved{avoid: time.Second}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -54,7 +54,7 @@ func openEgressSocket(ctx context.Context, p *proxy, task netip.Addr) (egressSoc
 		return nil, err
 	}
 	if u, ok := pc.(*net.UDPConn); ok {
-		s := &hostEgressSocket{udpSocket: udpSocket{UDPConn: u, v6: task.Is6()}}
+		s := &hostEgressSocket{UDPConn: u, v6: task.Is6()}
 		s.prepareForBursts(func(n uint32) { p.overflowed(p.tables().serviceOf(task), n) })
 		return s, nil
 	}

@@ -56,8 +56,7 @@ func (p *fakePackets) WriteTo(b []byte, to net.Addr) (int, error) {
 
 func (p *fakePackets) ReadFrom(b []byte) (int, net.Addr, error) {
 	chunk, n, from, err := p.next()
-	var lost *icmpError
-	if errors.As(err, &lost) {
+	if lost, ok := errors.AsType[*icmpError](err); ok {
 		from = lost.to
 	}
 	if chunk != nil {

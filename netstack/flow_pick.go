@@ -62,7 +62,7 @@ func (t *flowTable) reachable(backends []Backend, k *flowKey) []Backend {
 
 // openTo creates a flow to one of the backends. It calls prepare before others can find the flow.
 func (t *flowTable) openTo(link *Link, backends []Backend, k flowKey, prepare func(*flow)) (*flow, openResult) {
-	for skip := 0; skip < maxPicks; skip++ {
+	for skip := range maxPicks {
 		addr, ok := pick(backends, &k, skip)
 		if !ok {
 			if skip == 0 {

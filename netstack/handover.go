@@ -77,7 +77,7 @@ func (n *Netstack) HandOver(conn *net.UnixConn) (h Handover, earlier []*net.Unix
 	for _, p := range n.predecessors {
 		p.stopReading()
 	}
-	next := &successor{packetPipe: packetPipe{conn: conn}, ended: make(chan struct{})}
+	next := &successor{conn: conn, ended: make(chan struct{})}
 	last := n.successor.Swap(next)
 	if last != nil {
 		_ = last.conn.Close()

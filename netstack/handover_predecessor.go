@@ -31,9 +31,9 @@ type predecessor struct {
 
 func newPredecessor(conn *net.UnixConn, staying []Tuple) *predecessor {
 	p := &predecessor{
-		packetPipe: packetPipe{conn: conn},
-		stopped:    make(chan struct{}),
-		staying:    make(map[Tuple]struct{}, len(staying)),
+		conn:    conn,
+		stopped: make(chan struct{}),
+		staying: make(map[Tuple]struct{}, len(staying)),
 	}
 	for _, t := range staying {
 		p.staying[t] = struct{}{}

@@ -92,7 +92,7 @@ func setUpNearTask() error {
 		return err
 	}
 	errs := []error{
-		netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: tasksocket.Loopback}}),
+		netlink.LinkSetUp(&netlink.Device{Index: tasksocket.Loopback}),
 		addAddress("eth0", addr(nearTask6)),
 		netlink.RouteAdd(&netlink.Route{
 			LinkIndex: eth0.Attrs().Index, Dst: &net.IPNet{IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)},

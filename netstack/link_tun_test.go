@@ -111,7 +111,7 @@ func openTUN(name string) (*os.File, error) {
 
 // openVeth has both ends in one namespace. Only eth0 has an address.
 func openVeth() (*os.File, net.HardwareAddr, error) {
-	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, PeerName: "out"}
+	v := &netlink.Veth{Name: "eth0", PeerName: "out"}
 	if err := netlink.LinkAdd(v); err != nil {
 		return nil, nil, err
 	}

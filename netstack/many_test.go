@@ -114,7 +114,7 @@ func TestManyNetworksStayApart(t *testing.T) {
 			if l == nil {
 				continue
 			}
-			p := pkt{Packet: packet.Packet{IP: synTo(from.addr, from.addr)}}
+			p := pkt{IP: synTo(from.addr, from.addr)}
 			for _, to := range targets {
 				if to.network == from.network {
 					continue

@@ -51,7 +51,7 @@ func inNamespace(t *testing.T, test func(*testing.T)) {
 
 func setUpNamespace(t *testing.T) {
 	t.Helper()
-	lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1, Name: "lo"}}
+	lo := &netlink.Device{Index: 1, Name: "lo"}
 	for _, err := range []error{
 		netlink.LinkSetUp(lo),
 		netlink.AddrAdd(lo, &netlink.Addr{IPNet: &net.IPNet{IP: outwardAddr.AsSlice(), Mask: net.CIDRMask(32, 32)}}),

@@ -48,7 +48,7 @@ type transport struct {
 func newTransport(inner *hraft.NetworkTransport, stable *stableStore, closed <-chan struct{}) *transport {
 	t := &transport{
 		NetworkTransport: inner,
-		voterCheck:       voterCheck{stable: stable},
+		stable:           stable,
 		requests:         make(chan hraft.RPC),
 		ended:            make(chan struct{}),
 	}

@@ -141,8 +141,8 @@ func TestGoldenTransport(t *testing.T) {
 		},
 		Text: goldentest.Exact,
 	}, hraft.AppendEntriesRequest{
-		RPCHeader: hraft.RPCHeader{ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("a:1")},
-		Term:      300, PrevLogEntry: 70000, PrevLogTerm: 299, LeaderCommitIndex: 69999,
+		ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("a:1"),
+		Term: 300, PrevLogEntry: 70000, PrevLogTerm: 299, LeaderCommitIndex: 69999,
 		Entries: []*hraft.Log{{
 			Index: 70001, Term: 300, Type: hraft.LogCommand, Data: []byte("content"), Extensions: []byte("mark"),
 			AppendedAt: time.Unix(1.7e9, 5).UTC(),

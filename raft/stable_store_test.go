@@ -59,12 +59,10 @@ func TestOneVoteForEachTerm(t *testing.T) {
 		{"a", "one:1", 6, false}} {
 		answer := make(chan hraft.RPCResponse, 1)
 		rpc := hraft.RPC{RespChan: answer, Command: &hraft.RequestVoteRequest{
-			RPCHeader: hraft.RPCHeader{
-				ProtocolVersion: hraft.ProtocolVersionMax,
-				ID:              []byte(ask.id),
-				Addr:            []byte(ask.addr),
-			},
-			Term: ask.term, LastLogIndex: 10, LastLogTerm: 4,
+			ProtocolVersion: hraft.ProtocolVersionMax,
+			ID:              []byte(ask.id),
+			Addr:            []byte(ask.addr),
+			Term:            ask.term, LastLogIndex: 10, LastLogTerm: 4,
 		}}
 		trans.admit(rpc)
 		trans.requests <- rpc

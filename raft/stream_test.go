@@ -27,7 +27,7 @@ func request(t testing.TB, rpc byte, v any) []byte {
 
 func appendRequest(t testing.TB, entries, size int) []byte {
 	r := &hraft.AppendEntriesRequest{
-		RPCHeader:    hraft.RPCHeader{ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("a:1")},
+		ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("a:1"),
 		Term:         300,
 		PrevLogEntry: 70000,
 	}

@@ -144,12 +144,11 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 			state.ErrNotFound)
 	}
 	ex.assessor.assessAll(s)
-	e := &explanation{Explanation: Explanation{
+	e := &explanation{
 		ServiceID: s.id, Service: s.service.Spec.Name, Mode: string(s.service.Mode()), Wanted: ex.wantedTasks(s),
 		Completed:   s.counts[finished],
 		SpecVersion: s.service.SpecVersion, Update: s.service.UpdateStatus, Rebalance: s.service.Rebalance,
-		Spread: r.spread,
-	}}
+		Spread: r.spread}
 	isRunning := func(t *state.Task) bool { return live(t) && !b.lost(t) && t.Status.State == swarm.TaskStateRunning }
 	for p := range s.places {
 		if slices.ContainsFunc(s.currentTasks(p), isRunning) {

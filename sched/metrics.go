@@ -45,8 +45,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 // register returns the collector of an earlier Leader if there is one, because a process may have many terms.
 func register[C prometheus.Collector](r prometheus.Registerer, c C, err *error) C {
 	e := r.Register(c)
-	var already prometheus.AlreadyRegisteredError
-	if errors.As(e, &already) {
+	if already, ok := errors.AsType[prometheus.AlreadyRegisteredError](e); ok {
 		if old, ok := already.ExistingCollector.(C); ok {
 			return old
 		}

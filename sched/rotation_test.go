@@ -16,7 +16,7 @@ import (
 type rotationTest struct{ *swarmTest }
 
 func usesVersion(name, id string) swarm.ServiceSpec {
-	return swarm.ServiceSpec{Annotations: swarm.Annotations{Name: name},
+	return swarm.ServiceSpec{Name: name,
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{
 			Secrets: []*swarm.SecretReference{{SecretID: id, SecretName: "pw"}},
 		}}}
@@ -24,7 +24,7 @@ func usesVersion(name, id string) swarm.ServiceSpec {
 
 func newRotationTest(t *testing.T) rotationTest {
 	l := rotationTest{newSwarmTest(t)}
-	old, next := &state.Secret{ID: "old", Lineage: state.Lineage{Successor: "new", Name: "pw"}},
+	old, next := &state.Secret{ID: "old", Successor: "new", Name: "pw"},
 		&state.Secret{ID: "new"}
 	old.Spec.Annotations = swarm.Annotations{Name: "pw-old",
 		Labels: map[string]string{state.LabelVersionOf: "pw", "a": "b"}}

@@ -142,7 +142,7 @@ func (l *swarmTest) running(version uint64, want int) {
 func webSpec(replicas uint64, image string) swarm.ServiceSpec {
 	delay := time.Duration(0)
 	return swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: "web"},
+		Name: "web",
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: &swarm.ContainerSpec{Image: image},
 			Networks:      []swarm.NetworkAttachmentConfig{{Target: "front"}},

@@ -136,8 +136,8 @@ func (s *scenario) rebalance(name string) string {
 func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 	replicas := uint64(number(o, "replicas", 1))
 	spec := swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: name},
-		Mode:        swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: &replicas}},
+		Name: name,
+		Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: &replicas}},
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: &swarm.ContainerSpec{Image: one(o, "image", "app:1")},
 			Placement:     &swarm.Placement{MaxReplicas: uint64(number(o, "per-node", 0))},

@@ -17,7 +17,7 @@ func TestBackupPolicy(t *testing.T) {
 		"copies=0 outside-keep=daily": {Every: time.Hour, AutoEvery: true, OffSiteKeep: "daily"},
 	} {
 		labels := map[string]string{}
-		for _, pair := range strings.Fields(text) {
+		for pair := range strings.FieldsSeq(text) {
 			key, value, _ := strings.Cut(pair, "=")
 			labels["meshswarm.volumes."+key] = value
 		}

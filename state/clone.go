@@ -133,9 +133,9 @@ func deepen(v reflect.Value) {
 			v.Set(c)
 		}
 	case reflect.Struct:
-		for i := range v.NumField() {
-			if v.Field(i).CanSet() {
-				deepen(v.Field(i))
+		for _, field := range v.Fields() {
+			if field.CanSet() {
+				deepen(field)
 			}
 		}
 	case reflect.Slice:

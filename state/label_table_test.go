@@ -68,7 +68,7 @@ func isSyntax(r label.Row, s label.Syntax) bool {
 }
 
 func TestRowFaultsAreFound(t *testing.T) {
-	for _, name := range strings.Fields("On Syntax Needs Deployer Viewer Containers OneOff Protection Rollback") {
+	for name := range strings.FieldsSeq("On Syntax Needs Deployer Viewer Containers OneOff Protection Rollback") {
 		row := *Labels.Of(LabelWeb)
 		reflect.ValueOf(&row).Elem().FieldByName(name).SetZero()
 		if got, want := rowFaults(row), "leaves out "+name; !slices.Contains(got, want) {

@@ -23,7 +23,7 @@ func largeDeploy(number int, seed byte) *Deploy {
 	random, value := rand.NewChaCha8([32]byte{seed}), make([]byte, 32<<10)
 	for i := range 64 {
 		_, _ = random.Read(value)
-		spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: fmt.Sprint("s", i)}}
+		spec := swarm.ServiceSpec{Name: fmt.Sprint("s", i)}
 		spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Env: []string{fmt.Sprintf("V=%x", value)}}
 		d.Services = append(d.Services, DeployedService{Spec: spec})
 	}

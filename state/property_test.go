@@ -49,7 +49,7 @@ func drawObject(t *rapid.T) Object {
 		return &Config{ID: id, Spec: swarm.ConfigSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(addr)}}
 	case KindVolume:
 		v := &ClusterVolume{ID: id, Spec: VolumeSpec{Annotations: swarm.Annotations{Name: name}, Driver: addr}}
-		v.SetOn(VolumePlace{PublishStatus: volume.PublishStatus{NodeID: name, State: volume.StatePublished}})
+		v.SetOn(VolumePlace{NodeID: name, State: volume.StatePublished})
 		return v
 	case KindDeploy:
 		return &Deploy{Stack: id, Number: 1, Secrets: map[string]string{name: addr}}

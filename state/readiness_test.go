@@ -29,7 +29,7 @@ func TestKeepPorts(t *testing.T) {
 	} {
 		old := s
 		s.Spec = swarm.ServiceSpec{
-			Annotations:  swarm.Annotations{Labels: map[string]string{LabelWeb: step.sites}},
+			Labels:       map[string]string{LabelWeb: step.sites},
 			TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: step.image}},
 			EndpointSpec: &swarm.EndpointSpec{
 				Ports: []swarm.PortConfig{{PublishedPort: 8080, TargetPort: step.target}},
@@ -58,7 +58,7 @@ func TestAutoOrder(t *testing.T) {
 		{OrderAuto, "", "stop-first", true, false},
 	} {
 		s := swarm.ServiceSpec{
-			Annotations:  swarm.Annotations{Labels: map[string]string{LabelUpdateOrder: c.label}},
+			Labels:       map[string]string{LabelUpdateOrder: c.label},
 			UpdateConfig: &swarm.UpdateConfig{Order: c.update}, RollbackConfig: &swarm.UpdateConfig{Order: c.rollback},
 		}
 		FillUpdateConfigs(&s, ShownUpdateConfig)

@@ -77,7 +77,7 @@ func (v View) writeKind(w io.Writer, k Kind) (int, error) {
 		if d, isDeploy := o.(*Deploy); isDeploy && len(d.Parts) > 0 {
 			ids, _ := json.Marshal(d.Parts) // plain data
 			line.WriteString(`"Parts":` + string(ids) + ",")
-			o = &Deploy{Stack: d.Stack, Number: d.Number, Header: Header{Meta: d.Meta, Modified: d.Modified}}
+			o = &Deploy{Stack: d.Stack, Number: d.Number, Meta: d.Meta, Modified: d.Modified}
 		}
 		line.WriteString(`"Object":`)
 		if err := writeObject(&line, packed(o)); err != nil {

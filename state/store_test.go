@@ -62,7 +62,7 @@ func TestApplyHeader(t *testing.T) {
 	s := New()
 	mustApply(t, s, create(service("s1", "web")))
 	at := func(n uint64) time.Time { return t0.Add(time.Duration(n) * time.Second) }
-	want := Header{Meta: swarm.Meta{Version: swarm.Version{Index: 1}, CreatedAt: at(1), UpdatedAt: at(1)}, Modified: 1}
+	want := Header{Version: swarm.Version{Index: 1}, CreatedAt: at(1), UpdatedAt: at(1), Modified: 1}
 	if d := cmp.Diff(want, s.View().Service("s1").Header); d != "" {
 		t.Errorf("after create: %s", d)
 	}

@@ -38,7 +38,7 @@ func TestEachReportedTextKeepsItsMarks(t *testing.T) {
 	} {
 		s := &VolumeSet{
 			Holder: "a", Change: &HolderChange{ID: "c", To: "a"}, Former: []FormerHolder{{Node: "a"}},
-			Requests: []SnapshotRequest{{SnapshotAnswer: SnapshotAnswer{ID: "q"}}},
+			Requests: []SnapshotRequest{{ID: "q"}},
 		}
 		r.SetReasons(m)
 		if got := s.WithReport("a", r, t0).Reasons; got != reason.TableOf(m) {

@@ -31,7 +31,7 @@ func TestCheckScope(t *testing.T) {
 		"a domain with path": {RoleDeployer, scope("shop", "example.org/shop"), "invalid domain"},
 		"too many":           {RoleDeployer, scope("shop", slices.Repeat([]string{"a.org"}, 33)...), "32 domains"},
 	} {
-		r := AccessRequest{Rights: Rights{Name: "ci", Role: c.role, Scope: c.scope}, Validity: time.Hour}
+		r := AccessRequest{Name: "ci", Role: c.role, Scope: c.scope, Validity: time.Hour}
 		if got := fmt.Sprint(r.Check()); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}

@@ -20,7 +20,6 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/errdefs"
 	"go.uber.org/goleak"
@@ -216,14 +215,14 @@ func (c *fakeCluster) Volumes(_ context.Context, nodeID string, req state.Volume
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.asked = append(c.asked, fmt.Sprintf("%s %s %s all=%v keep=%v", req.Do, nodeID, req.Name, req.All, req.Keep))
-	list := []state.EngineVolume{{Volume: volume.Volume{Name: "data", Driver: "local",
-		Labels: map[string]string{"a": "b"}}}}
+	list := []state.EngineVolume{{Name: "data", Driver: "local",
+		Labels: map[string]string{"a": "b"}}}
 	if nodeID == testWorker {
 		list = append(list,
-			state.EngineVolume{Volume: volume.Volume{Name: "cache", Driver: "nfs"}, UsedBy: []string{"web.1.x"}})
+			state.EngineVolume{Name: "cache", Driver: "nfs", UsedBy: []string{"web.1.x"}})
 	}
 	if req.Do == "create" {
-		list = []state.EngineVolume{{Volume: volume.Volume{Name: req.Name, Driver: req.Driver}}}
+		list = []state.EngineVolume{{Name: req.Name, Driver: req.Driver}}
 	}
 	return state.VolumeAnswer{Volumes: list, Reclaimed: 5}, nil
 }

@@ -61,7 +61,7 @@ func (s *Server) audited(
 		s.appendAudit(e)
 		return w, func() {}
 	}
-	answer := &answerStart{statusRecorder: statusRecorder{ResponseWriter: w}}
+	answer := &answerStart{ResponseWriter: w}
 	return answer, func() {
 		e.Status = answer.code
 		var request struct{ Restores int }

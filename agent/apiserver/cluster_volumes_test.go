@@ -31,7 +31,7 @@ func TestClusterVolumes(t *testing.T) {
 	})
 	_, c := start(t, Config{Node: managerNode(cluster), Engine: startEngine(t, mux)})
 	secret, err := c.SecretCreate(t.Context(),
-		swarm.SecretSpec{Annotations: swarm.Annotations{Name: "key"}, Data: []byte("x")})
+		swarm.SecretSpec{Name: "key", Data: []byte("x")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestClusterVolumes(t *testing.T) {
 	)
 
 	stored := cluster.store.View().ClusterVolumeByName("data").Clone()
-	stored.SetOn(state.VolumePlace{PublishStatus: volume.PublishStatus{NodeID: "n1", State: volume.StatePublished}})
+	stored.SetOn(state.VolumePlace{NodeID: "n1", State: volume.StatePublished})
 	cluster.apply(t, state.Op{Action: state.Update, Object: stored, Expected: stored.Modified})
 	wantError(t, c.VolumeRemove(t.Context(), "data", false), cerrdefs.IsInvalidArgument,
 		"volume data is still in use on n1")

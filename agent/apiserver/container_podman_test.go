@@ -53,7 +53,7 @@ func TestSwappinessOfPodman(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := &containerEngine{podman: c.podman}
 			e.made.HostConfig = &container.HostConfig{
-				Resources: container.Resources{Memory: c.memory, MemorySwappiness: &c.swappiness},
+				Memory: c.memory, MemorySwappiness: &c.swappiness,
 			}
 			_, _, _, api := attachedNodeOn(t, e)
 

@@ -83,8 +83,7 @@ func (s *containerServer) containerStats(
 			if !stream {
 				return out.Encode(first)
 			}
-			var gone *engineError
-			if errors.As(look(), &gone) {
+			if _, ok := errors.AsType[*engineError](look()); ok {
 				return nil
 			}
 			last = nil

@@ -15,8 +15,8 @@ func TestRotate(t *testing.T) {
 	fc, c := startManager(t)
 	ctx := t.Context()
 	first, err := c.SecretCreate(ctx, swarm.SecretSpec{
-		Annotations: swarm.Annotations{Name: "pw", Labels: map[string]string{"a": "b"}},
-		Data:        []byte("one"),
+		Name: "pw", Labels: map[string]string{"a": "b"},
+		Data: []byte("one"),
 	})
 	if err != nil {
 		t.Fatal(err)

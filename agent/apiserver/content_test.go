@@ -14,11 +14,11 @@ import (
 )
 
 func secretSpec(name, data string) swarm.SecretSpec {
-	return swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(data)}
+	return swarm.SecretSpec{Name: name, Data: []byte(data)}
 }
 
 func configSpec(name, data string) swarm.ConfigSpec {
-	return swarm.ConfigSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(data)}
+	return swarm.ConfigSpec{Name: name, Data: []byte(data)}
 }
 
 func TestSecrets(t *testing.T) {

@@ -17,7 +17,7 @@ func TestDeployerUsesWhatIsShared(t *testing.T) {
 		return code, text
 	}
 	token, err := sw.admin.SecretCreate(t.Context(),
-		swarm.SecretSpec{Annotations: swarm.Annotations{Name: "token"}, Data: []byte("x")})
+		swarm.SecretSpec{Name: "token", Data: []byte("x")})
 	if err != nil {
 		t.Fatal(err)
 	}

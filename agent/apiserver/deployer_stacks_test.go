@@ -18,7 +18,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/api"
@@ -47,9 +46,8 @@ type stacksCluster struct{ *fakeCluster }
 
 func (stacksCluster) Volumes(context.Context, string, state.VolumeRequest) (a state.VolumeAnswer, _ error) {
 	for _, stack := range []string{"shop", "shop_eu"} {
-		a.Volumes = append(a.Volumes, state.EngineVolume{UsedBy: []string{"shop_eu_web.1.x"}, Volume: volume.Volume{
-			Name: stack + "_data", Driver: "local", Mountpoint: "/" + hidden, Labels: inStack("", stack).Labels,
-		}})
+		a.Volumes = append(a.Volumes, state.EngineVolume{UsedBy: []string{"shop_eu_web.1.x"},
+			Name: stack + "_data", Driver: "local", Mountpoint: "/" + hidden, Labels: inStack("", stack).Labels})
 	}
 	return a, nil
 }

@@ -16,11 +16,11 @@ func TestDeployersTools(t *testing.T) {
 	sw.leader.change(t, cluster)
 	node := sw.leader.store.View().Task("shop-task").NodeID
 	tool := func(task, image string) api.OneOffSpec {
-		return api.OneOffSpec{Beside: task, Hook: state.Hook{Image: image}}
+		return api.OneOffSpec{Beside: task, Image: image}
 	}
 	withVolume := func(name string) api.OneOffSpec {
 		return api.OneOffSpec{
-			Hook: state.Hook{Command: []string{"ls"}}, Node: node,
+			Command: []string{"ls"}, Node: node,
 			Volumes: []api.OneOffVolume{{Name: name, Target: "/other"}},
 		}
 	}

@@ -122,7 +122,7 @@ func TestRenewLogin(t *testing.T) {
 func TestOneOffCommand(t *testing.T) {
 	fc, c := startManager(t)
 	ctx, own, id := t.Context(), api.New(c), create(t, c, spec("web"))
-	command := api.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}, Image: "other"}}
+	command := api.OneOffSpec{Command: []string{"sh"}, Image: "other"}
 	_, err := own.CreateOneOff(ctx, "web", api.OneOffSpec{})
 	wantText(t, err, "needs a command line")
 	var last api.OneOff
@@ -158,7 +158,7 @@ func TestOneOffLogDriver(t *testing.T) {
 		s.TaskTemplate.LogDriver = &swarm.Driver{Name: driver}
 		create(t, c, s)
 		made, err := api.New(c).CreateOneOff(t.Context(), driver,
-			api.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}}})
+			api.OneOffSpec{Command: []string{"sh"}})
 		if err != nil {
 			t.Fatal(err)
 		}

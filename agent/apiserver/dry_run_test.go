@@ -30,20 +30,18 @@ func TestDryRun(t *testing.T) {
 			{SecretName: "key", File: &swarm.SecretReferenceFileTarget{Name: "key"}},
 		}
 	})
-	overlaps := network.CreateRequest{Name: "more", CreateOptions: network.CreateOptions{
-		Driver: "overlay", IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: "10.200.0.0/24"}}},
-	}}
+	overlaps := network.CreateRequest{Name: "more",
+		Driver: "overlay", IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: "10.200.0.0/24"}}}}
 	changes := []api.Change{
 		{
 			Do:   "create",
 			Kind: "network",
-			Spec: body(network.CreateRequest{Name: "back", CreateOptions: network.CreateOptions{
-				Driver: "overlay", IPAM: overlaps.IPAM,
-			}}),
+			Spec: body(network.CreateRequest{Name: "back",
+				Driver: "overlay", IPAM: overlaps.IPAM}),
 		},
-		{Do: "create", Kind: "secret", Spec: body(swarm.SecretSpec{Annotations: swarm.Annotations{Name: "key"}})},
+		{Do: "create", Kind: "secret", Spec: body(swarm.SecretSpec{Name: "key"})},
 		{Do: "create", Kind: "config", Spec: body(swarm.ConfigSpec{
-			Annotations: swarm.Annotations{Name: "conf"}, Data: []byte("{{"), Templating: &swarm.Driver{Name: "golang"},
+			Name: "conf", Data: []byte("{{"), Templating: &swarm.Driver{Name: "golang"},
 		})},
 		{Do: "create", Kind: "service", Spec: body(uses)}, // of objects that exist only in the dry run
 		{Do: "create", Kind: "service", Spec: body(spec("second", publish(8080, swarm.PortConfigPublishModeIngress)))},

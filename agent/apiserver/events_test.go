@@ -135,7 +135,7 @@ func TestFirstEvents(t *testing.T) {
 	l := &lateManager{fakeNode: managerNode(newFakeCluster(t))}
 	_, c := start(t, Config{Engine: startEngine(t, mux), Node: l})
 	l.ready.Store(true)
-	if _, err := c.SecretCreate(t.Context(), swarm.SecretSpec{Annotations: swarm.Annotations{Name: "first"},
+	if _, err := c.SecretCreate(t.Context(), swarm.SecretSpec{Name: "first",
 		Data: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}

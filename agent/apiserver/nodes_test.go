@@ -340,7 +340,7 @@ func TestNodeUpdateRefused(t *testing.T) {
 	good := swarm.NodeSpec{
 		Role:         swarm.NodeRoleWorker,
 		Availability: swarm.NodeAvailabilityPause,
-		Annotations:  swarm.Annotations{Labels: map[string]string{"disk": ""}},
+		Labels:       map[string]string{"disk": ""},
 	}
 	n, _, err := c.NodeInspectWithRaw(t.Context(), "node2")
 	if err != nil {

@@ -162,7 +162,7 @@ func TestOwnClientRequests(t *testing.T) {
 			t.Errorf("sent %s, want %s", sent, want)
 		}
 	}
-	c.AddUser(ctx, access.Request{Rights: access.Rights{Name: "ada"}})
+	c.AddUser(ctx, access.Request{Name: "ada"})
 	if !strings.HasPrefix(sent, `POST /access/create {"Name":"ada"`) {
 		t.Errorf("sent %s", sent)
 	}

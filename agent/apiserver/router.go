@@ -35,7 +35,7 @@ func newRoute(r api.Route, handler httputils.APIFunc) route {
 
 // unlisted returns a route for requests that match no pattern. The metrics count them under name.
 func unlisted(name string, handler httputils.APIFunc) *route {
-	return &route{Route: api.Route{Path: name}, handler: handler}
+	return &route{Path: name, handler: handler}
 }
 
 // mayBeForwarded reports whether the route is also served to other managers.

@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-func number(n uint64) *uint64 { return &n }
+func number(n uint64) *uint64 { return new(n) }
 
 func withMode(m swarm.ServiceMode) func(*swarm.ServiceSpec) {
 	return func(s *swarm.ServiceSpec) { s.Mode = m }

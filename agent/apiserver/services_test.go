@@ -18,7 +18,7 @@ import (
 
 func spec(name string, edits ...func(*swarm.ServiceSpec)) swarm.ServiceSpec {
 	s := swarm.ServiceSpec{
-		Annotations:  swarm.Annotations{Name: name},
+		Name:         name,
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "nginx:latest"}},
 	}
 	for _, e := range edits {
@@ -175,7 +175,7 @@ func TestCreateServiceRefused(t *testing.T) {
 			"image reference must be provided"},
 		{"bad image", spec("x", container(func(c *swarm.ContainerSpec) { c.Image = "A B" })),
 			cerrdefs.IsInvalidArgument, "is not a valid repository/tag"},
-		{"no container", swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "x"}}, cerrdefs.IsInvalidArgument,
+		{"no container", swarm.ServiceSpec{Name: "x"}, cerrdefs.IsInvalidArgument,
 			"image reference must be provided"},
 		{"mounts", spec("x", container(func(c *swarm.ContainerSpec) {
 			c.Mounts = []mount.Mount{{Source: "/x", Target: "/a"}, {Source: "/y", Target: "/a"}}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 	"github.com/google/go-cmp/cmp"
 
@@ -40,10 +39,10 @@ func (c volumesCluster) Volumes(_ context.Context, id string, req state.VolumeRe
 // addVolume gives a node a volume that a task of shop has created, unless edit changes that.
 func (c volumesCluster) addVolume(t *testing.T, nodeID, name string, edits ...func(*state.EngineVolume)) {
 	t.Helper()
-	v := state.EngineVolume{Volume: volume.Volume{Name: name, Driver: "local", Labels: map[string]string{
+	v := state.EngineVolume{Name: name, Driver: "local", Labels: map[string]string{
 		state.LabelStack: "shop", state.LabelSwarm: "swarmid", state.LabelService: "shop_db",
 		state.LabelVolumeID: "id-" + name,
-	}}}
+	}}
 	for _, edit := range edits {
 		edit(&v)
 	}
@@ -188,8 +187,8 @@ func TestDiscardWaitsForItsNode(t *testing.T) {
 	fc.apply(t, state.Op{Action: state.Create, Object: set})
 	cluster := fc.store.View().Cluster().Clone()
 	cluster.LostVolumes = []state.LostVolume{
-		{Volume: state.Volume{Name: "shop_lost", Stack: "shop", ID: "lost"}, Node: "gone"},
-		{Volume: state.Volume{Name: "other_lost", Stack: "other"}, Node: "gone"},
+		{Name: "shop_lost", Stack: "shop", ID: "lost", Node: "gone"},
+		{Name: "other_lost", Stack: "other", Node: "gone"},
 	}
 	fc.change(t, cluster)
 

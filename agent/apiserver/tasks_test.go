@@ -176,7 +176,7 @@ func listTasks(
 ) string {
 	t.Helper()
 	f := filters.NewArgs()
-	for _, kv := range strings.Split(filter, ",") {
+	for kv := range strings.SplitSeq(filter, ",") {
 		if k, v, ok := strings.Cut(kv, "="); ok {
 			f.Add(k, v)
 		}

@@ -237,7 +237,7 @@ func TestAccessRefused(t *testing.T) {
 	}
 	askForAccess(t, socketOf(c), access.Request{Rights: ada})
 	refused("has access already", access.Request{Rights: ada})
-	refused("serve users on port 2378", access.Request{Rights: access.Rights{Name: "bob"}, Port: 2400})
+	refused("serve users on port 2378", access.Request{Name: "bob", Port: 2400})
 	if code, _, text := raw(t, socketOf(c), http.MethodDelete, "/meshswarm/access/bob", ""); code != 404 {
 		t.Errorf("remove somebody without access: %d %s", code, text)
 	}

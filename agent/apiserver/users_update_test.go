@@ -190,7 +190,7 @@ func TestDeployerSeesItsRisks(t *testing.T) {
 	t.Parallel()
 	sw := startStacks(t)
 	if _, code, text := askForAccess(t, socketOf(sw.admin), access.Request{
-		Rights: access.Rights{Name: "ada", Role: access.Admin},
+		Name: "ada", Role: access.Admin,
 	}); code != 201 {
 		t.Fatal(code, text)
 	}

@@ -40,7 +40,7 @@ func TestServiceWithCopies(t *testing.T) {
 	}
 	_, err := try()
 	wantText(t, err, "there is no secret store")
-	secret := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "store"}, Data: []byte("hunter2")}
+	secret := swarm.SecretSpec{Name: "store", Data: []byte("hunter2")}
 	if _, err := c.SecretCreate(t.Context(), secret); err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func TestDeployWaitsForAFixedAddress(t *testing.T) {
 		"it has another": {vip: "10.9.0.2/24"},
 		"for too long":   {vip: "10.9.0.2/24", waited: time.Hour, fails: true},
 	} {
-		s := &Service{Service: swarm.Service{Spec: specAt("dns", "10.9.0.53")}}
+		s := &Service{Spec: specAt("dns", "10.9.0.53")}
 		s.Endpoint.VirtualIPs = []swarm.EndpointVirtualIP{{Addr: tt.vip}}
 		d := &state.Deploy{Run: &state.DeployRun{Began: now.Add(-tt.waited)}}
 

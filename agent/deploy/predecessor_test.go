@@ -13,10 +13,10 @@ func TestProgressNamesTheOldTask(t *testing.T) {
 		swarm.TaskStateRunning:  waits,
 		swarm.TaskStateShutdown: "0 out of 1 tasks, ready",
 	} {
-		old := Task{Task: swarm.Task{Slot: 1, DesiredState: swarm.TaskStateShutdown}}
+		old := Task{Slot: 1, DesiredState: swarm.TaskStateShutdown}
 		old.Status.State = oldState
 		old.Spec.ContainerSpec = &swarm.ContainerSpec{StopGracePeriod: new(5 * time.Minute)}
-		next := Task{Task: swarm.Task{Slot: 1, DesiredState: swarm.TaskStateReady}, UpToDate: true}
+		next := Task{Slot: 1, DesiredState: swarm.TaskStateReady, UpToDate: true}
 		next.Status.State = swarm.TaskStateReady
 		s := &Service{Tasks: []Task{old, next}}
 

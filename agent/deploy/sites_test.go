@@ -10,13 +10,13 @@ import (
 
 func TestUnservedSiteNamesItsFormerPort(t *testing.T) {
 	spec := func(sites string) *swarm.ServiceSpec {
-		return &swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{state.LabelWeb: sites}}}
+		return &swarm.ServiceSpec{Labels: map[string]string{state.LabelWeb: sites}}
 	}
 	for before, want := range map[string]string{
 		"shop.test:80":  "until this deploy, shop.test used port 80; check the port in x-web",
 		"other.test:80": "check the port in x-web",
 	} {
-		s := &Service{Service: swarm.Service{Spec: *spec("shop.test:8080"), PreviousSpec: spec(before)}}
+		s := &Service{Spec: *spec("shop.test:8080"), PreviousSpec: spec(before)}
 		if got := formerPort(s, 8080); got != want {
 			t.Errorf("after %s: %q, want %q", before, got, want)
 		}

@@ -12,7 +12,7 @@ func TestFailureOfAnEarlierTry(t *testing.T) {
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	task := func(is, wanted swarm.TaskState, since time.Duration) Task {
 		return Task{
-			Task:     swarm.Task{ID: string(is), Slot: 1, DesiredState: wanted, Status: swarm.TaskStatus{State: is}},
+			ID: string(is), Slot: 1, DesiredState: wanted, Status: swarm.TaskStatus{State: is},
 			UpToDate: is == swarm.TaskStateRejected, Since: began.Add(since),
 		}
 	}

@@ -17,7 +17,7 @@ var web = &Source{Stack: "shop", Service: "shop_web", ServiceID: "id1", Task: "a
 
 // lines turns "1a 2b" into the line a at second 1 and the line b at second 2.
 func lines(text string) (out []Line) {
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		at := time.Unix(int64(word[0]-'0'), 0)
 		out = append(out, Line{Time: at, Stream: Stdout, Text: []byte(word[1:]), Source: web})
 	}

@@ -158,7 +158,7 @@ func DefaultSpec() swarm.Spec {
 	history := int64(5)
 	snapshots := uint64(0)
 	return swarm.Spec{
-		Annotations:   swarm.Annotations{Name: "default", Labels: map[string]string{}},
+		Name: "default", Labels: map[string]string{},
 		Orchestration: swarm.OrchestrationConfig{TaskHistoryRetentionLimit: &history},
 		Raft: swarm.RaftConfig{
 			SnapshotInterval:           10000,

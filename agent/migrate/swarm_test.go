@@ -119,7 +119,7 @@ func TestDeploysOfCommands(t *testing.T) {
 		{name: "the leader carries it out", deploy: state.Deploy{Run: &state.DeployRun{}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop_web"}}
+			spec := swarm.ServiceSpec{Name: "shop_web"}
 			d := c.deploy
 			d.Stack = "shop"
 			d.Number = 1

@@ -238,7 +238,7 @@ func TestSessionStays(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b balancer
-			tasks := []*task{{taskKey: taskKey{id: "a"}}, {taskKey: taskKey{id: "b"}}}
+			tasks := []*task{{id: "a"}, {id: "b"}}
 			byAddress := affinity{client: netip.MustParseAddr("192.0.2.1")}
 			own := b.pickSticky(tasks, nil, byAddress, now)
 			c.before(own)

@@ -279,7 +279,7 @@ func TestWideWindows(t *testing.T) {
 		"a small budget": {other, 40 * time.Millisecond, 64 << 20, 5},
 	} {
 		cfg := &Config{Budget: budget.New(tc.budget), Distance: func(netip.Addr) time.Duration { return tc.distance }}
-		to, got := &task{taskKey: taskKey{node: tc.node}, cfg: cfg}, 0
+		to, got := &task{node: tc.node, cfg: cfg}, 0
 		ctx, cancel := context.WithCancel(t.Context())
 		for range requests {
 			if to.takeWideWindow(ctx) {

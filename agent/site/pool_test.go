@@ -75,7 +75,7 @@ func TestRetries(t *testing.T) {
 			n := newNode(t)
 			n.sites("s", "a.test:80")
 			var got atomic.Int32
-			for _, id := range strings.Fields("a b c d e") {
+			for id := range strings.FieldsSeq("a b c d e") {
 				n.task("s", id, func(http.ResponseWriter, *http.Request) { got.Add(1); panic(http.ErrAbortHandler) })
 			}
 			if answer := n.do(method, "https://a.test/", nil); answer != "502 502 Bad Gateway" || got.Load() != want {

@@ -37,7 +37,7 @@ func Probe(
 ) (failure string) {
 	ctx, cancel := lag.Process.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	t := &task{taskKey: taskKey{addr: netip.AddrPortFrom(addr, of.Port)}, cfg: &Config{
+	t := &task{addr: netip.AddrPortFrom(addr, of.Port), cfg: &Config{
 		Budget: budget.New(0), // for the windows of HTTP/2, which stay narrow
 		Dial:   func(ctx context.Context, _ netip.Addr, at netip.AddrPort) (net.Conn, error) { return dial(ctx, at) },
 	}}

@@ -57,7 +57,7 @@ func (r *Repository) receive(ctx context.Context, h *Header, from feed, admit fu
 	if err != nil {
 		return 0, err
 	}
-	in := receiver{packer: packer{store: store, fits: r.fits}, from: from, local: !r.isOffSite()}
+	in := receiver{store: store, fits: r.fits, from: from, local: !r.isOffSite()}
 	err = in.storeAll(ctx, h)
 	if err == nil && !in.local {
 		err = store.confirm(ctx)

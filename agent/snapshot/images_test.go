@@ -31,7 +31,7 @@ func newImageWorld(t *testing.T) *imageWorld {
 }
 
 func imageOf(id string, layers ...string) *ImageReader {
-	r, content := &ImageReader{Image: Image{ID: id, Root: id, Documents: [][]byte{[]byte(id)}}}, map[string]string{}
+	r, content := &ImageReader{ID: id, Root: id, Documents: [][]byte{[]byte(id)}}, map[string]string{}
 	for _, l := range layers {
 		digest := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(l)))
 		content[digest] = l

@@ -27,7 +27,7 @@ type itemWriter struct {
 }
 
 func newItemWriter(w io.Writer) *itemWriter {
-	return &itemWriter{recordWriter: recordWriter{w: bufio.NewWriter(w), magic: manifestMagic}}
+	return &itemWriter{w: bufio.NewWriter(w), magic: manifestMagic}
 }
 
 func (w *itemWriter) write(it item) error {

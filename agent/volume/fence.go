@@ -93,7 +93,7 @@ func (f *Fence) Assign(a state.Assignments) {
 			}
 			continue
 		}
-		leases[id] = &held{Lease: lease.Lease{Epoch: s.Epoch}}
+		leases[id] = &held{Epoch: s.Epoch}
 		if len(f.assigned.Nodes) > 0 && s.Obeyed.Wait == 0 {
 			// Failover has just been enabled. None can happen until this node reports that it obeys the terms, which it
 			// does only after a real promise. So the lease starts now, and the tasks are not interrupted. That does not

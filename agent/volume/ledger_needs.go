@@ -156,7 +156,7 @@ func (l *Ledger) Admit(ctx context.Context, t state.AssignedTask) error {
 // serviceSpec returns as much of its service's spec as a task has.
 func serviceSpec(t state.AssignedTask) swarm.ServiceSpec {
 	return swarm.ServiceSpec{
-		Annotations:  swarm.Annotations{Name: t.Task.ServiceName, Labels: t.ServiceLabels},
+		Name: t.Task.ServiceName, Labels: t.ServiceLabels,
 		TaskTemplate: t.Spec,
 	}
 }

@@ -48,7 +48,7 @@ func (w *testSwarm) copiedOffSite() state.VolumeCopy {
 func (w *testSwarm) request() state.SnapshotAnswer {
 	w.t.Helper()
 	w.update(func(s *state.VolumeSet) {
-		s.Requests = []state.SnapshotRequest{{SnapshotAnswer: state.SnapshotAnswer{ID: state.NewID()}, Reason: "asked"}}
+		s.Requests = []state.SnapshotRequest{{ID: state.NewID(), Reason: "asked"}}
 	})
 	return w.await("the answer", func(s *state.VolumeSet) bool { return !s.Requests[0].Pending() }).
 		Requests[0].SnapshotAnswer

@@ -59,7 +59,7 @@ var (
 )
 
 func (s *set) newWALSender(v *state.VolumeSet, place string) *walSender {
-	return &walSender{sender: sender{set: s, v: v, place: place}, name: s.n.name(place)}
+	return &walSender{set: s, v: v, place: place, name: s.n.name(place)}
 }
 
 // sendWAL sends the chunks of each run to a place, once that has a snapshot of the run.

@@ -233,7 +233,7 @@ func TestSnapshotForNewRun(t *testing.T) {
 	w, v := newWALState(), &state.VolumeSet{Status: state.HolderStatus{Pause: time.Second}}
 	w.looked = true
 	for start := range 5 {
-		w.run = walRun{WALStart: snapshot.WALStart{Run: snapshot.NewRun()}}
+		w.run = walRun{Run: snapshot.NewRun()}
 		want := start <= pausesAhead
 		if got := w.needsSnapshot(v); got != want {
 			t.Errorf("start %d gets a snapshot at once: %t", start, got)

@@ -109,11 +109,10 @@ func TestWhyWait(t *testing.T) {
 		{"a reboot is no attempt", []change{global, oneAttempt, attempted}, starts},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			ended := endedTask{end: swarm.TaskStateShutdown, AssignedTask: state.AssignedTask{
+			ended := endedTask{end: swarm.TaskStateShutdown,
 				Task:          state.Task{NodeID: "self", Slot: 1, DesiredState: swarm.TaskStateRunning},
 				Spec:          swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{}},
-				ServiceLabels: map[string]string{},
-			}}
+				ServiceLabels: map[string]string{}}
 			a := state.Assignments{Nodes: map[string]state.AssignedNode{
 				"self":  {ID: "self", Hostname: "here"},
 				"other": {ID: "other", Hostname: "there", ControlAddr: "there:2377"},

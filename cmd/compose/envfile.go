@@ -201,8 +201,7 @@ func (f *envFile) value(line int, name, text string) (string, error) {
 		return "", fmt.Errorf("with its variables replaced %s has more than %d KiB", name, maxVariable>>10)
 	}
 	value, err := f.parse(escaped)
-	var invalid *template.InvalidTemplateError
-	if errors.As(err, &invalid) { // "${" without a name or without "}"
+	if _, ok := errors.AsType[*template.InvalidTemplateError](err); ok { // "${" without a name or without "}"
 		f.note(line, name, keptDollar)
 		return f.parse(replaceDollars(text, anyDollar, func([]string) string { return "$$" }))
 	}

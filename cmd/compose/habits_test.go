@@ -49,7 +49,7 @@ func TestNameOfTheDirectory(t *testing.T) {
 
 func TestPathsOfAProjectInTheHomeDirectory(t *testing.T) {
 	home := t.TempDir()
-	l := &load{Source: Source{Machine: Machine{Home: home}}, dir: home, sources: &sourceFiles{}}
+	l := &load{Machine: Machine{Home: home}, dir: home, sources: &sourceFiles{}}
 	for written, want := range map[string]string{"./keys": "./keys", "~/keys": "~/keys", "${KEYS}": "~/keys"} {
 		if got := l.pathOf(filepath.Join(home, "keys"), written); got != want {
 			t.Errorf("%s is %s, want %s", written, got, want)

@@ -81,9 +81,9 @@ func scalar(n *yaml.Node) string {
 // is that of its longest existing beginning, or "".
 func (s *sourceFiles) position(path ...string) string {
 	for ; len(path) > 0; path = path[:len(path)-1] {
-		for i := len(s.files) - 1; i >= 0; i-- {
-			if line := cmp.Or(s.files[i].line(path), s.files[i].line(jobPath(path))); line > 0 {
-				return fmt.Sprintf("%s:%d: ", s.files[i].name, line)
+		for _, v := range slices.Backward(s.files) {
+			if line := cmp.Or(v.line(path), v.line(jobPath(path))); line > 0 {
+				return fmt.Sprintf("%s:%d: ", v.name, line)
 			}
 		}
 		if len(path) == 3 && path[0] == "services" {

@@ -99,7 +99,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	labels := l.stack.labels(d.Labels)
 	addHooks(l, name, s, labels)
 	out.Spec = swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: full, Labels: labels},
+		Name: full, Labels: labels,
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: l.container(name, image, s),
 			LogDriver:     logDriver(s.Logging),

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -65,9 +66,7 @@ func TestDoctorChecksNodes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			answers := doctorSwarm()
-			for path, answer := range c.answers {
-				answers[path] = answer
-			}
+			maps.Copy(answers, c.answers)
 			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Api-Version", "1.51")
 				w.Header().Set("Swarm", "active/"+cmp.Or(c.role, "manager"))

@@ -19,7 +19,7 @@ func TestAdopt(t *testing.T) {
 	}
 	root := t.TempDir()
 	record := func(name string, kind, id, mode uint32) error {
-		r := owners.Record{Owner: owners.Owner{UID: id, GID: id}, Mode: mode}
+		r := owners.Record{UID: id, GID: id, Mode: mode}
 		return errors.Join(unix.Chmod(root+name, 0o700), owners.Write(root+name, kind|0o700, r, nil))
 	}
 	err := errors.Join(os.Mkdir(root+"/d", 0o700), os.Symlink("x", root+"/d/link"), os.Symlink("x", root+"/link"))

@@ -156,11 +156,12 @@ func (l *commandLog) end(err error) error {
 	if err == nil {
 		return nil
 	}
-	text := string(l.mask([]byte(err.Error())))
+	var text strings.Builder
+	text.WriteString(string(l.mask([]byte(err.Error()))))
 	for _, line := range l.tail {
-		text += fmt.Sprintf("\n%.*s", tailWidth, line)
+		text.WriteString(fmt.Sprintf("\n%.*s", tailWidth, line))
 	}
-	return maskedError{text, err}
+	return maskedError{text.String(), err}
 }
 
 // maskedError has the text of its cause without secrets.

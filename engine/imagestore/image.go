@@ -61,7 +61,7 @@ type PullOptions struct {
 // configured reads the configuration that a manifest names, and returns an entry with the paths that follow from its
 // layers. It neither checks those paths nor adds the entry to the store.
 func (s directory) configured(m ocispec.Manifest) (*entry, error) {
-	e := &entry{Image: Image{ID: m.Config.Digest}}
+	e := &entry{ID: m.Config.Digest}
 	if err := s.document(m.Config.Digest, &e.Config); err != nil {
 		return nil, fmt.Errorf("the image's configuration: %w", err)
 	}

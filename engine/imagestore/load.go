@@ -13,7 +13,6 @@ import (
 
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
@@ -372,7 +371,7 @@ func (a *archive) describe(ctx context.Context, one savedImage, found []loadedIm
 func (o *operation) describe(config ocispec.Descriptor, layers []ocispec.Descriptor) (digest.Digest, error) {
 	config.MediaType = ocispec.MediaTypeImageConfig
 	m := ocispec.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest, Config: config,
+		SchemaVersion: 2, MediaType: ocispec.MediaTypeImageManifest, Config: config,
 		Layers: []ocispec.Descriptor{},
 	}
 	for _, l := range layers {

@@ -382,10 +382,12 @@ func explain(err error, ref reference.Named) error {
 	if !errors.As(err, &answer) {
 		return err
 	}
-	reason := ""
+	var details strings.Builder
 	for _, d := range answer.Errors {
-		reason += ": " + cmp.Or(d.Message, string(d.Code))
+		details.WriteString(": " + cmp.Or(d.Message, string(d.Code)))
 	}
+	reason := details.String()
+
 	switch code := answer.StatusCode; {
 	case code == http.StatusNotFound && len(answer.Errors) > 0 &&
 		answer.Errors[0].Code == transport.NameUnknownErrorCode:

@@ -96,11 +96,11 @@ type builtImage struct {
 func built(t testing.TB, arch string, layers ...[]file) builtImage {
 	t.Helper()
 	i := builtImage{kind: ocispec.MediaTypeImageManifest, arch: arch}
-	config := ocispec.Image{Platform: ocispec.Platform{OS: "linux", Architecture: arch}}
+	config := ocispec.Image{OS: "linux", Architecture: arch}
 	config.Config.Cmd = []string{"/bin/run"}
 	config.RootFS.Type = "layers"
-	manifest := ocispec.Manifest{MediaType: i.kind, Layers: []ocispec.Descriptor{}}
-	manifest.SchemaVersion = 2
+	manifest := ocispec.Manifest{MediaType: i.kind, Layers: []ocispec.Descriptor{},
+		SchemaVersion: 2}
 	for _, l := range layers {
 		plain := archived(t, l...)
 		config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, digest.FromBytes(plain))
@@ -121,8 +121,8 @@ func built(t testing.TB, arch string, layers ...[]file) builtImage {
 // indexOf is an index with images.
 func indexOf(t testing.TB, images ...builtImage) builtImage {
 	t.Helper()
-	index := ocispec.Index{MediaType: ocispec.MediaTypeImageIndex}
-	index.SchemaVersion = 2
+	index := ocispec.Index{MediaType: ocispec.MediaTypeImageIndex,
+		SchemaVersion: 2}
 	for _, i := range images {
 		d := descriptor(i.kind, i.manifest)
 		d.Platform = &ocispec.Platform{OS: "linux", Architecture: i.arch}

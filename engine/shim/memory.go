@@ -300,13 +300,13 @@ func (s *shim) showMemory(used int64) (err error) {
 	_ = unix.Sysinfo(&machine)
 	total := min(s.spec.MemoryLimit, int64(machine.Totalram)*int64(machine.Unit))
 	sizes := map[string]int64{"MemTotal": total, "MemFree": max(0, total-used), "MemAvailable": max(0, total-used)}
-	meminfo := ""
-	for _, name := range strings.Fields("MemTotal MemFree MemAvailable Buffers Cached SwapCached Active Inactive " +
+	var meminfo strings.Builder
+	for name := range strings.FieldsSeq("MemTotal MemFree MemAvailable Buffers Cached SwapCached Active Inactive " +
 		"SwapTotal SwapFree Dirty Shmem Slab SReclaimable") {
-		meminfo += fmt.Sprintf("%-15s %12d kB\n", name+":", sizes[name]>>10)
+		meminfo.WriteString(fmt.Sprintf("%-15s %12d kB\n", name+":", sizes[name]>>10))
 	}
 	for name, text := range map[string]string{
-		"meminfo": meminfo, "memory.max": fmt.Sprintln(s.spec.MemoryLimit),
+		"meminfo": meminfo.String(), "memory.max": fmt.Sprintln(s.spec.MemoryLimit),
 	} {
 		f, ferr := os.OpenFile(filepath.Join(s.dir, LimitsDir, name), os.O_CREATE|os.O_WRONLY, 0o644)
 		if ferr == nil {

@@ -98,7 +98,7 @@ type activity struct {
 
 func activityOf(pid int) (a activity) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
-	var states string
+	var states strings.Builder
 	for _, file := range threads {
 		status, _ := os.ReadFile(file)
 		state, _, _ := strings.Cut(value(status, "State:"), " ")
@@ -108,9 +108,11 @@ func activityOf(pid int) (a activity) {
 		number := func(key string) int { n, _ := strconv.Atoi(value(status, key)); return n }
 		a.parent, a.tracer = number("PPid:"), number("TracerPid:")
 		a.switches += number("voluntary_ctxt_switches:")
-		states += state
+		states.WriteString(state)
 	}
-	a.runs, a.stopped = strings.ContainsAny(states, "RS"), states != "" && strings.Trim(states, "Tt") == ""
+
+	all := states.String()
+	a.runs, a.stopped = strings.ContainsAny(all, "RS"), all != "" && strings.Trim(all, "Tt") == ""
 	return a
 }
 

@@ -67,8 +67,7 @@ func Check() error {
 		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
 	}
 	err := cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if _, ok := errors.AsType[*exec.ExitError](err); ok {
 		return fmt.Errorf("%w: %s", ErrNoRights, strings.TrimSpace(text.String()))
 	}
 	return explain(err)

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/integration/internal/images"
@@ -124,11 +123,11 @@ func (r *registry) push(repository, tag, release string) {
 	defer r.mu.Unlock()
 
 	blobs := "/v2/" + repository + "/blobs/"
-	manifest := oci.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: oci.MediaTypeImageManifest}
+	manifest := oci.Manifest{SchemaVersion: 2, MediaType: oci.MediaTypeImageManifest}
 	config := oci.Image{
-		Platform: oci.Platform{OS: "linux", Architecture: runtime.GOARCH},
-		RootFS:   oci.RootFS{Type: "layers"},
-		Config:   oci.ImageConfig{Env: []string{"PATH=/bin"}},
+		OS: "linux", Architecture: runtime.GOARCH,
+		RootFS: oci.RootFS{Type: "layers"},
+		Config: oci.ImageConfig{Env: []string{"PATH=/bin"}},
 	}
 	for _, content := range [][]byte{r.shell, top.Bytes()} {
 		layer := r.addLocked(blobs, oci.MediaTypeImageLayer, content)

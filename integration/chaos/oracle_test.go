@@ -105,9 +105,9 @@ func newOracle(t *testing.T) *oracle {
 		access:   filepath.Join(t.TempDir(), "ada.access"),
 		registry: newRegistry(t),
 		project:  newCheckout(t),
-		inputs:   inputs{mode: "first", policy: "missing", tag: "1", releases: map[string]string{}},
-		deployed: deployed{written: map[string]string{}},
-		values:   map[string][]string{},
+		mode:     "first", policy: "missing", tag: "1", releases: map[string]string{},
+		written: map[string]string{},
+		values:  map[string][]string{},
 	}
 	o.Lab = lab.NewOn(t, "", 2, 1)
 	o.node = lab.Connect(t, o.Socket(1))

@@ -16,7 +16,6 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 	"github.com/klauspost/compress/gzip"
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/integration/internal/images"
@@ -61,11 +60,11 @@ func (r *imageRegistry) serve(b *testing.B, listener net.Listener) {
 // push stores shellImage with further layers in a repository. It returns the image's name on the servers, and its ID.
 func (r *imageRegistry) push(b *testing.B, repository string, layers ...fs.FS) (image, id string) {
 	config := oci.Image{
-		Platform: oci.Platform{OS: "linux", Architecture: runtime.GOARCH},
-		Config:   oci.ImageConfig{Env: []string{"PATH=/usr/bin:/bin"}, Cmd: []string{"sh"}},
-		RootFS:   oci.RootFS{Type: "layers"},
+		OS: "linux", Architecture: runtime.GOARCH,
+		Config: oci.ImageConfig{Env: []string{"PATH=/usr/bin:/bin"}, Cmd: []string{"sh"}},
+		RootFS: oci.RootFS{Type: "layers"},
 	}
-	manifest := oci.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: oci.MediaTypeImageManifest}
+	manifest := oci.Manifest{SchemaVersion: 2, MediaType: oci.MediaTypeImageManifest}
 
 	addLayer := func(archive []byte) {
 		blob := r.pushBlob(b, repository, oci.MediaTypeImageLayerGzip, gzipped(b, archive))

@@ -61,8 +61,8 @@ func play(t *testing.T, program string) (steps []step) {
 		case kind == "until":
 			s.await(t, command)
 		case compared:
-			next := step{kind: kind, command: command, failsToday: fails, began: time.Now()}
-			next.Result = s.run(t, command)
+			next := step{kind: kind, command: command, failsToday: fails, began: time.Now(),
+				Result: s.run(t, command)}
 			t.Logf("%s: exit code %d\n%.500s%.500s", command, next.Code, next.Stdout, next.Stderr)
 			steps = append(steps, next)
 		default:

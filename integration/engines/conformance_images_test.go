@@ -52,11 +52,11 @@ func (c conformanceImage) save(t *testing.T, key string) string {
 	}
 	base, readErr := os.ReadFile(root)
 	top := pack(t,
-		entry{Header: tar.Header{Name: "www/", Mode: 0o755}},
-		entry{Header: tar.Header{Name: "www/index", Mode: 0o644}},
-		entry{Header: tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: "www"}},
-		entry{Header: tar.Header{Name: "owned/", Mode: 0o750, Uid: 33, Gid: 33}},
-		entry{Header: tar.Header{Name: "owned/" + key, Mode: 0o640, Uid: 33, Gid: 33}})
+		entry{Name: "www/", Mode: 0o755},
+		entry{Name: "www/index", Mode: 0o644},
+		entry{Name: "link", Typeflag: tar.TypeSymlink, Linkname: "www"},
+		entry{Name: "owned/", Mode: 0o750, Uid: 33, Gid: 33},
+		entry{Name: "owned/" + key, Mode: 0o640, Uid: 33, Gid: 33})
 	config, configErr := json.Marshal(map[string]any{
 		"os": "linux", "architecture": runtime.GOARCH, "created": time.Now(),
 		"config": container.Config{Cmd: []string{"sleep", "1000000"}, Env: []string{"PATH=/bin"}, Healthcheck: c.check},

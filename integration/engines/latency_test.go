@@ -68,7 +68,7 @@ func runAsService(b *testing.B, c *client.Client, name, node string) time.Durati
 	begin := time.Now()
 	grace := time.Duration(0)
 	made, err := c.ServiceCreate(ctx, swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: name},
+		Name: name,
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: &swarm.ContainerSpec{Image: images.Probe, StopGracePeriod: &grace},
 			Networks:      []swarm.NetworkAttachmentConfig{{Target: "app"}},

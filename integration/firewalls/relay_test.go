@@ -168,7 +168,7 @@ func downloadAll(s *lab.Machines, from, count int, connected func()) (rate float
 	}
 	for tick := time.Tick(200 * time.Millisecond); time.Since(begin) < downloadsLast; <-tick {
 		asked := time.Now()
-		spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: fmt.Sprint(asked.UnixNano())}, Data: []byte("x")}
+		spec := swarm.ConfigSpec{Name: fmt.Sprint(asked.UnixNano()), Data: []byte("x")}
 		if _, err := s.Nodes[0].API.ConfigCreate(s.T.Context(), spec); err != nil {
 			s.T.Error(err)
 		}

@@ -151,12 +151,12 @@ func serveRegistry(t *testing.T, s *lab.Hosts) string {
 		blobs[d.Digest.String()] = data
 		return d
 	}
-	manifest := ocispec.Manifest{MediaType: ocispec.MediaTypeImageManifest}
-	manifest.SchemaVersion = 2
-	manifest.Layers = []ocispec.Descriptor{store(ocispec.MediaTypeImageLayer, layer)}
+	manifest := ocispec.Manifest{MediaType: ocispec.MediaTypeImageManifest,
+		SchemaVersion: 2,
+		Layers:        []ocispec.Descriptor{store(ocispec.MediaTypeImageLayer, layer)}}
 	config, _ := json.Marshal(ocispec.Image{
-		Platform: ocispec.Platform{OS: "linux", Architecture: runtime.GOARCH},
-		RootFS:   ocispec.RootFS{Type: "layers", DiffIDs: []digest.Digest{manifest.Layers[0].Digest}},
+		OS: "linux", Architecture: runtime.GOARCH,
+		RootFS: ocispec.RootFS{Type: "layers", DiffIDs: []digest.Digest{manifest.Layers[0].Digest}},
 	})
 	manifest.Config = store(ocispec.MediaTypeImageConfig, config)
 	blobs["1"], _ = json.Marshal(manifest)

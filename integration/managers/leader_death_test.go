@@ -31,7 +31,7 @@ func BenchmarkLeaderDeath(b *testing.B) {
 			c := lab.Connect(b, l.Socket(n))
 			go func() {
 				name := fmt.Sprintf("after%d-%d", i, n)
-				spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(name)}
+				spec := swarm.ConfigSpec{Name: name, Data: []byte(name)}
 				for tries := 0; ; tries++ {
 					_, err := c.ConfigCreate(b.Context(), spec)
 					// An earlier attempt was successful, but its response was lost.

@@ -74,7 +74,7 @@ func (s *throttledSwarm) await(began time.Time, done func(context.Context) bool)
 }
 
 func (s *throttledSwarm) acceptsWrite(ctx context.Context) bool {
-	spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: rand.Text()}, Data: []byte("x")}
+	spec := swarm.ConfigSpec{Name: rand.Text(), Data: []byte("x")}
 	_, err := s.Nodes[1].API.ConfigCreate(ctx, spec)
 	return err == nil
 }

@@ -42,7 +42,7 @@ func newInternet(t *testing.T, hosts *lab.Hosts) *internet {
 	t.Helper()
 	file, _ := snapshottest.S3(t)
 	s3 := map[string]string{}
-	for _, line := range strings.Fields(file) {
+	for line := range strings.FieldsSeq(file) {
 		key, value, _ := strings.Cut(line, "=")
 		s3[key] = value
 	}

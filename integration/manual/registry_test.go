@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/integration/internal/images"
@@ -65,11 +64,11 @@ func serveImages(t *testing.T, hosts *lab.Hosts) string {
 	r := registry{"/v2/": nil}
 	for _, image := range standIns {
 		blobs, manifests := "/v2/library/"+image.name+"/blobs/", "/v2/library/"+image.name+"/manifests/"
-		manifest := oci.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: oci.MediaTypeImageManifest}
+		manifest := oci.Manifest{SchemaVersion: 2, MediaType: oci.MediaTypeImageManifest}
 		config := oci.Image{
-			Platform: oci.Platform{OS: "linux", Architecture: runtime.GOARCH},
-			RootFS:   oci.RootFS{Type: "layers"},
-			Config:   oci.ImageConfig{Cmd: []string{"/bin/sh", "/start"}, StopSignal: image.stop},
+			OS: "linux", Architecture: runtime.GOARCH,
+			RootFS: oci.RootFS{Type: "layers"},
+			Config: oci.ImageConfig{Cmd: []string{"/bin/sh", "/start"}, StopSignal: image.stop},
 		}
 		for _, content := range layers(t, image.name, image.volume, image.base) {
 			layer := r.add(blobs, oci.MediaTypeImageLayer, content)

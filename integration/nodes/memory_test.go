@@ -58,7 +58,7 @@ func TestMemory(t *testing.T) {
 	}
 	l.Deploy(t, "--name", "idle", "--replicas", "3", images.Probe)
 	var sandboxes []string
-	for _, task := range strings.Fields(l.On(t, 1, "service", "ps", "-q", "--no-trunc",
+	for task := range strings.FieldsSeq(l.On(t, 1, "service", "ps", "-q", "--no-trunc",
 		"--filter", "desired-state=running", "idle")) {
 		sandboxes = append(sandboxes,
 			strings.Fields(l.OnEngine(t, "ps", "-q", "--filter", "label=meshswarm.sandbox="+task))...)
@@ -67,7 +67,7 @@ func TestMemory(t *testing.T) {
 		t.Fatalf("%d sandboxes of three tasks", len(sandboxes))
 	}
 	pids := l.OnEngine(t, append([]string{"inspect", "--format", "{{.State.Pid}}"}, sandboxes...)...)
-	for _, pid := range strings.Fields(pids) {
+	for pid := range strings.FieldsSeq(pids) {
 		private := lab.ProcKiB(t, "/proc/"+pid+"/smaps_rollup", "Private_Clean:", "Private_Dirty:")
 		t.Logf("sandbox %s: %.1f MiB private", pid, float64(private)/1024)
 		if private > maxSandboxPrivate {

@@ -153,7 +153,7 @@ func (r *reader) step() {
 	fresh := fmt.Sprintf("v%d-%d", r.id, r.n)
 	r.h.Change(r.id, name, "", fresh, func() rafttest.Outcome {
 		_, err := node.ConfigCreate(ctx,
-			swarm.ConfigSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(fresh)})
+			swarm.ConfigSpec{Name: name, Data: []byte(fresh)})
 		return outcomeOf(err)
 	})
 }
@@ -182,7 +182,7 @@ func (h *allocations) grow(ctx context.Context) {
 	two := uint64(2)
 	for i := 0; ctx.Err() == nil; i++ {
 		made, err := h.s.Nodes[i%len(h.s.Nodes)].API.ServiceCreate(ctx, swarm.ServiceSpec{
-			Annotations: swarm.Annotations{Name: fmt.Sprint("s", i)},
+			Name: fmt.Sprint("s", i),
 			TaskTemplate: swarm.TaskSpec{
 				ContainerSpec: &swarm.ContainerSpec{Image: images.Probe},
 				Placement:     &swarm.Placement{Constraints: []string{"node.labels.nowhere==true"}},

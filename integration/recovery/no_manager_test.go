@@ -40,7 +40,7 @@ func TestWorkersAlone(t *testing.T) {
 		lab.Eventually(t, time.Minute, "a task on "+node, func() error {
 			out := do("service", "ps", "--no-trunc", "--filter", "node="+node,
 				"--format", "{{.Name}}.{{.ID}} {{.CurrentState}}", "probe")
-			for _, line := range strings.Split(out, "\n") {
+			for line := range strings.SplitSeq(out, "\n") {
 				name, state, _ := strings.Cut(line, " ")
 				// The manager may not know yet that a task was killed.
 				if strings.HasPrefix(state, "Running") && name != before {

@@ -209,7 +209,7 @@ func inject(t *testing.T, l *lab.Lab, i int, what string) (end func()) {
 	t.Helper()
 	strace := skiptest.Program(t, "strace", "strace")
 	var pid string
-	for _, line := range strings.Split(l.Control(t, "ps"), "\n") {
+	for line := range strings.SplitSeq(l.Control(t, "ps"), "\n") {
 		if f := strings.Fields(line); len(f) > 3 && f[0] == fmt.Sprintf("node%d", i) {
 			parent, _ := strconv.Atoi(f[3])
 			pid = strconv.Itoa(lab.AgentOf(t, parent))

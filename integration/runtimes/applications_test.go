@@ -259,7 +259,7 @@ func applicationImages(t *testing.T, only ...string) string {
 		{name: "var/run", link: "/run"},
 	}
 	const applets = "chmod chown dirname env expr find grep id mkdir sed seq stat touch true wget"
-	for _, name := range strings.Fields(applets) {
+	for name := range strings.FieldsSeq(applets) {
 		system = append(system, file{name: "bin/" + name, link: "busybox"})
 	}
 	var all []image

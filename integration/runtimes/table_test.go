@@ -200,7 +200,7 @@ func stop(line, first string, grace int) func(*testing.T, node) string {
 
 func sendSignals(t *testing.T, n node) string {
 	c := n.start(t, "{probe} signals:SIGTERM").until(t, "listening")
-	for _, name := range strings.Fields("SIGHUP SIGUSR1 SIGWINCH SIGINT SIGTERM") {
+	for name := range strings.FieldsSeq("SIGHUP SIGUSR1 SIGWINCH SIGINT SIGTERM") {
 		n.docker(t, "kill", "--signal", name, c.container)
 		c.until(t, name)
 	}

@@ -177,7 +177,7 @@ func BenchmarkLogsSlowdown(b *testing.B) {
 	const fileSize = 10e6
 	l := logsLab(b, 2)
 	l.Control(b, "kill", "node2")
-	off := config.Config{DataDir: l.Data(2), Socket: "unused", Flags: config.Flags{KeepLogsSize: -1}}
+	off := config.Config{DataDir: l.Data(2), Socket: "unused", KeepLogsSize: -1}
 	if err := config.KeepFlags(off); err != nil {
 		b.Fatal(err)
 	}

@@ -101,7 +101,7 @@ func testHealth(t *testing.T, l *lab.Lab, eye string) {
 	health := &container.HealthConfig{Test: []string{"CMD", "/probe", "healthy", "/sick"}, Interval: time.Second,
 		Timeout: time.Minute, Retries: 2}
 	spec := swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: "well"},
+		Name: "well",
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: &swarm.ContainerSpec{Image: images.Probe, Healthcheck: health},
 			Networks:      []swarm.NetworkAttachmentConfig{{Target: "app"}},

@@ -127,8 +127,8 @@ func (s *simulation) boot() {
 	for chunk := range slices.Chunk(numbersBelow(s.agents), 100) {
 		var ops []state.Op
 		for _, i := range chunk {
-			spec := swarm.NodeSpec{Role: swarm.NodeRoleWorker, Availability: swarm.NodeAvailabilityActive}
-			spec.Labels = map[string]string{zoneLabel: zoneName(i % s.zones)}
+			spec := swarm.NodeSpec{Role: swarm.NodeRoleWorker, Availability: swarm.NodeAvailabilityActive,
+				Labels: map[string]string{zoneLabel: zoneName(i % s.zones)}}
 			ops = append(ops, createNode(agentID(i), spec))
 		}
 		s.propose(ops...)

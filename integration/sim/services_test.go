@@ -72,7 +72,7 @@ func (s *simulation) createServices() {
 func (s *simulation) createService(name, network string, replicas int, port uint32, order, zone string) {
 	n, delay := uint64(replicas), 500*time.Millisecond
 	spec := swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: name, Labels: map[string]string{"com.example.tier": name}},
+		Name: name, Labels: map[string]string{"com.example.tier": name},
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: &swarm.ContainerSpec{Image: "example:1", Args: []string{"serve", name},
 				Env: []string{"TIER=" + name}},

@@ -64,7 +64,7 @@ type agent struct {
 func newAgent(ctx context.Context, n *Node, uptime func() lease.Time) (_ *agent, err error) {
 	a := &agent{node: n, log: n.swarm.history.logger(n.Name), sockets: n.swarm.network.open(n.host), uptime: uptime}
 	a.settings = config.Settings{
-		Config:    config.Config{DataDir: n.dir, Version: "test", Logger: a.log},
+		DataDir: n.dir, Version: "test", Logger: a.log,
 		Advertise: n.addr(controlPort),
 		MeshAt:    n.addr(meshPort),
 	}

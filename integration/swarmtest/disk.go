@@ -134,7 +134,7 @@ func (d *memoryDisk) read(ctx context.Context, names []string) (found []memoryVo
 			case file == nil:
 				return fmt.Errorf("volume %s: %w", name, disk.ErrNoVolume)
 			case d.paths[name] != "":
-				found = append(found, memoryVolume{Volume: disk.Volume{Name: name}, File: *file})
+				found = append(found, memoryVolume{Name: name, File: *file})
 			default:
 				found = append(found, *d.volumes[name])
 			}
@@ -211,7 +211,7 @@ func startCodecs(ctx context.Context, dir string) error {
 		return err
 	}
 	defer w.Close()
-	v := memoryVolume{Volume: disk.Volume{Name: name}, File: fmt.Sprintf("%4096s", "compressible")}
+	v := memoryVolume{Name: name, File: fmt.Sprintf("%4096s", "compressible")}
 	if err := errors.Join(v.send(w), w.End()); err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -28,7 +27,7 @@ func (d *memoryDisk) mountVolume(name string, labels map[string]string) error {
 	}
 
 	if d.volumes[name] == nil {
-		d.volumes[name] = &memoryVolume{Volume: disk.Volume{Name: name, Labels: labels}, created: time.Now()}
+		d.volumes[name] = &memoryVolume{Name: name, Labels: labels, created: time.Now()}
 	}
 	d.volumes[name].isForeign = false
 	return nil
@@ -42,7 +41,7 @@ func (d *memoryDisk) mountKept(labels map[string]string) string {
 	v := d.keptLocked(labels)
 	if v == nil {
 		name := fmt.Sprintf("%s.%s.unnamed-%.8s", labels[state.LabelService], labels[state.LabelSlot], state.NewID())
-		v = &memoryVolume{Volume: disk.Volume{Name: name, Labels: labels}, created: time.Now()}
+		v = &memoryVolume{Name: name, Labels: labels, created: time.Now()}
 		d.volumes[name] = v
 	}
 

@@ -72,7 +72,7 @@ func TestBackupOlderThanFailover(t *testing.T) {
 func TestRestoreAfterEverythingIsLost(t *testing.T) {
 	Run(t, oneManager, func(s *Swarm) {
 		manager := s.Leader()
-		store := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "store"}}
+		store := swarm.SecretSpec{Name: "store"}
 		store.Data = []byte("key=" + strings.Repeat("A", 43) + "=\ndirectory=" + t.TempDir())
 		_, err := manager.Docker().SecretCreate(s.Context(), store)
 		s.Must(err)

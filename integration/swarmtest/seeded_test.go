@@ -230,7 +230,7 @@ func createConfig(ctx context.Context, through *Node) (id string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	created, err := through.Docker().ConfigCreate(ctx,
-		swarm.ConfigSpec{Annotations: swarm.Annotations{Name: state.NewID()}, Data: []byte("x")})
+		swarm.ConfigSpec{Name: state.NewID(), Data: []byte("x")})
 	return created.ID, err
 }
 

@@ -71,7 +71,7 @@ func wantOwner(s *Swarm) {
 // wantReplaced changes the swarm's state and takes a snapshot. Neither may reach the store.
 func wantReplaced(s *Swarm, change string) {
 	s.Helper()
-	secret := swarm.SecretSpec{Annotations: swarm.Annotations{Name: change}, Data: []byte("x")}
+	secret := swarm.SecretSpec{Name: change, Data: []byte("x")}
 	s.Eventually(2*time.Minute, "a change", func() error {
 		_, err := s.Leader().Docker().SecretCreate(s.Context(), secret)
 		return err

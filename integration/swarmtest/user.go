@@ -42,7 +42,7 @@ func (n *Node) API() api.Client { return api.New(n.Docker()) }
 // Service returns the spec of a replicated service. See engine for the arguments of its containers.
 func Service(name string, replicas uint64, args ...string) swarm.ServiceSpec {
 	return swarm.ServiceSpec{
-		Annotations:  swarm.Annotations{Name: name, Labels: map[string]string{}},
+		Name: name, Labels: map[string]string{},
 		Mode:         swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: &replicas}},
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: name + ":1", Args: args}},
 	}

@@ -136,7 +136,7 @@ func (c clients) write(container Container, m Mount, key volumeKey) error {
 	}
 
 	var found Write
-	next := lastWrite{Write: Write{Time: time.Now()}, node: n, failovers: c.Failovers(m.Source)}
+	next := lastWrite{Time: time.Now(), node: n, failovers: c.Failovers(m.Source)}
 	written := n.disk.write(m.Source, func(old string) string {
 		found = c.parseWrite(old)
 		next.Origin = cmp.Or(found.Origin, fmt.Sprintf("%v in %s on %s", time.Since(c.history.began), m.Source, n))

@@ -226,7 +226,7 @@ func (l everyKindLab) cutPower(t *testing.T, node int) {
 	}
 
 	l.Control(t, "kill", fmt.Sprint("node", node))
-	for _, text := range strings.Fields(pids) {
+	for text := range strings.FieldsSeq(pids) {
 		if pid, _ := strconv.Atoi(text); pid > 1 {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended by itself
 		}

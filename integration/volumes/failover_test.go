@@ -130,8 +130,8 @@ func (c counting) log(t *testing.T, node int) string {
 // TestFailover follows one database through the loss of its manager, a move, a partition, a stopped agent, an
 // upgrade, a restart and planned stops.
 func TestFailover(t *testing.T) {
-	c := counting{volume: volumeName(t)}
-	c.Machines = lab.NewMachines(t, 3)
+	c := counting{volume: volumeName(t),
+		Machines: lab.NewMachines(t, 3)}
 	archive := filepath.Join(t.TempDir(), "image.tar")
 	out, err := lab.Command("docker", []string{"DOCKER_HOST=" + c.Engine}, "save", "--output", archive, images.Redis)
 	if err != nil {

@@ -3,6 +3,7 @@ package volumes
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -163,9 +164,7 @@ func edited(t *testing.T, project, change string) string {
 			t.Fatal(err)
 		}
 	}
-	for key, value := range files[1]["services"]["db"] {
-		files[0]["services"]["db"][key] = value
-	}
+	maps.Copy(files[0]["services"]["db"], files[1]["services"]["db"])
 	files[0]["volumes"] = files[1]["volumes"]
 	text, err := yaml.Marshal(files[0])
 	if err != nil {

@@ -231,7 +231,7 @@ func (s verifiedSwarm) largest(pattern string) string {
 func (s verifiedSwarm) write(t *testing.T, name string, data []byte) {
 	t.Helper()
 	settings := map[string]string{}
-	for _, line := range strings.Fields(s.store) {
+	for line := range strings.FieldsSeq(s.store) {
 		key, value, _ := strings.Cut(line, "=")
 		settings[key] = value
 	}
@@ -309,7 +309,7 @@ func (s verifiedSwarm) checkRemedies(t *testing.T) {
 	s.On(t, 1, "backup", "--images")
 	older := s.RunCommands(t, 1, "meshswarm volume snapshots --quiet --outside outside.conf shop_data")
 	s.On(t, 1, "volume", "snapshot", "shop_data")
-	for _, id := range strings.Fields(older) {
+	for id := range strings.FieldsSeq(older) {
 		s.On(t, 1, "volume", "snapshot", "shop_data", "--remove", id)
 	}
 	t.Log(s.RunCommands(t, 1, "meshswarm backup --verify"))

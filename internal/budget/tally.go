@@ -83,7 +83,7 @@ func (t *tally) add(service string, cause Cause, client netip.Prefix, n uint64) 
 	s := t.recent[key]
 	if s == nil || s.isOver() {
 		t.forget()
-		s = &series{Shortage: Shortage{Service: service, Cause: cause}, first: now}
+		s = &series{Service: service, Cause: cause, first: now}
 		t.recent[key] = s
 	}
 	s.Count += n

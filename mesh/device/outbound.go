@@ -3,6 +3,7 @@ package device
 import (
 	"errors"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -106,9 +107,9 @@ func (d *Device) reader() {
 // batchOf returns a peer's batch among those of one read, and adds it if there is none. Most reads have packets for one
 // or two peers.
 func (d *Device) batchOf(batches []*batch, peer *Peer) ([]*batch, *batch) {
-	for i := len(batches) - 1; i >= 0; i-- {
-		if batches[i].peer == peer {
-			return batches, batches[i]
+	for _, batche := range slices.Backward(batches) {
+		if batche.peer == peer {
+			return batches, batche
 		}
 	}
 	b := d.pools.batch(peer)

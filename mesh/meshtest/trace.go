@@ -97,15 +97,15 @@ func packetText(b []byte) string {
 	if proto != 6 || len(b) < 14 {
 		return fmt.Sprintf("%s → %s protocol %d", src, dst, proto)
 	}
-	flags := ""
+	var flags strings.Builder
 	for i, name := range "FSRPA" {
 		if b[13]&(1<<i) != 0 {
-			flags += string(name)
+			flags.WriteString(string(name))
 		}
 	}
 	u16, u32 := binary.BigEndian.Uint16, binary.BigEndian.Uint32
 	return fmt.Sprintf("%s:%d → %s:%d TCP %s seq %d ack %d",
-		src, u16(b), dst, u16(b[2:]), flags, u32(b[4:]), u32(b[8:]))
+		src, u16(b), dst, u16(b[2:]), flags.String(), u32(b[4:]), u32(b[8:]))
 }
 
 // Tap returns dev, and adds the packets that a mesh reads from it and writes to it to the trace, under the node's name.

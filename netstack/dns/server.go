@@ -276,7 +276,7 @@ func (s *Server) resolve(raw []byte) (req, reply *dns.Msg) {
 	}
 	req = new(dns.Msg)
 	if err := req.Unpack(raw); err != nil {
-		req = &dns.Msg{MsgHdr: dns.MsgHdr{Id: uint16(raw[0])<<8 | uint16(raw[1]), Opcode: int(raw[2]>>3) & 0xf}}
+		req = &dns.Msg{Id: uint16(raw[0])<<8 | uint16(raw[1]), Opcode: int(raw[2]>>3) & 0xf}
 		return req, failure(req, dns.RcodeFormatError)
 	}
 	if reply := unsupported(req); reply != nil {

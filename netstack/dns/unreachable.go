@@ -3,6 +3,7 @@ package dns
 import (
 	"context"
 	"net/netip"
+	"slices"
 
 	"github.com/miekg/dns"
 )
@@ -27,10 +28,8 @@ func (s *Server) withholdIPv4(ctx context.Context, req *dns.Msg, answer []byte) 
 		return nil // the client checks signatures
 	}
 	addrs := addrsIn(answer)
-	for _, a := range addrs {
-		if view.Reaches(a) {
-			return nil
-		}
+	if slices.ContainsFunc(addrs, view.Reaches) {
+		return nil
 	}
 	if len(addrs) == 0 || !s.hasIPv6(ctx, req.Question[0].Name) {
 		return nil

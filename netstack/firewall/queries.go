@@ -28,7 +28,7 @@ func (f *Filter) AdmitQuery(name string) bool {
 	f.firewall.refusals.forget(f.service, func(r refusal) bool {
 		return r.Protocol == protocolDNS && slices.Contains(f.shortForms(r.Host), name)
 	})
-	f.firewall.refusals.add(f.service, refusal{Refusal: Refusal{Host: name, Protocol: protocolDNS}})
+	f.firewall.refusals.add(f.service, refusal{Host: name, Protocol: protocolDNS})
 	return false
 }
 

@@ -76,7 +76,7 @@ func (w *Firewall) ForgetAllowed(serviceID string, l *egress.List) {
 
 // Refuse records that the task was refused a destination; protocol is tcp, udp or icmp.
 func (f *Filter) Refuse(protocol string, d Destination) {
-	r := refusal{Refusal: Refusal{Port: d.To.Port(), Protocol: protocol}, target: f.target(d)}
+	r := refusal{Port: d.To.Port(), Protocol: protocol, target: f.target(d)}
 	r.Private = !r.target.Public
 	names := f.hostNames(d)
 	if learned := f.learned.use(d.To.Addr()); learned != nil {

@@ -11,7 +11,7 @@ import (
 // ambient, effective, permitted and inheritable sets. It also sets no_new_privs. Only a thread with capabilities
 // can change its bounding set; if the thread is not privileged, that set stays.
 func dropPrivileges(privileged bool) error {
-	for c := uintptr(0); c < 64; c++ {
+	for c := range uintptr(64) {
 		err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)
 		if errors.Is(err, unix.EINVAL) {
 			break // this kernel has no more capabilities

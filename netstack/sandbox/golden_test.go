@@ -43,7 +43,7 @@ func TestGolden(t *testing.T) {
 	answer.Version, answer.Error = 1, ""
 	answer.Devices = []deviceReply{
 		{Kind: KindPacket, MAC: "02:00:00:00:00:01", DeviceSpec: device},
-		{Kind: KindTUN, DeviceSpec: DeviceSpec{Name: "eth1", NetworkID: "n", Addrs: device.Addrs, MTU: 1420}},
+		{Kind: KindTUN, Name: "eth1", NetworkID: "n", Addrs: device.Addrs, MTU: 1420},
 	}
 	goldentest.CheckValue(t, "reply", goldentest.Codec[reply]{
 		Encode: func(r reply) ([]byte, error) { return json.Marshal(r) },

@@ -41,7 +41,7 @@ func cleanMappings(smaps string) []mapping {
 		last     mapping
 		eligible bool // last is a read-only, private mapping of a file
 	)
-	for _, line := range strings.Split(smaps, "\n") {
+	for line := range strings.SplitSeq(smaps, "\n") {
 		fields := strings.Fields(line)
 		if m, ok := parseRange(fields); ok {
 			last = m

@@ -13,9 +13,8 @@ import (
 func FuzzParseReply(f *testing.F) {
 	good := reply{
 		Version: 1,
-		Devices: []deviceReply{{Kind: KindPacket, MAC: "02:00:00:00:00:01", DeviceSpec: DeviceSpec{
-			Name: "eth0", NetworkID: "n", MTU: 1420, Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/24")},
-		}}},
+		Devices: []deviceReply{{Kind: KindPacket, MAC: "02:00:00:00:00:01",
+			Name: "eth0", NetworkID: "n", MTU: 1420, Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/24")}}},
 	}
 	data, err := json.Marshal(good)
 	if err != nil {

@@ -173,7 +173,7 @@ func (w *randomStore) op() state.Op {
 		}
 	case "secret":
 		data := w.pick("user", "ada", "bob") + ":$2y$05$" + strings.Repeat("a", 53)
-		spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "users"}, Data: []byte(data)}
+		spec := swarm.SecretSpec{Name: "users", Data: []byte(data)}
 		next = &state.Secret{ID: "users", Spec: spec}
 		if s := v.Secret("users"); s != nil {
 			old = s

@@ -24,9 +24,8 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 	if s == nil {
 		return nil
 	}
-	b := &serviceBody{AssignedService: state.AssignedService{
-		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[state.LabelStack], Removed: s.PendingDelete,
-	}}
+	b := &serviceBody{
+		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[state.LabelStack], Removed: s.PendingDelete}
 	var ports []swarm.PortConfig
 	if !s.PendingDelete {
 		ports = s.Endpoint.Ports

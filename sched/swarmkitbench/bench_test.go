@@ -191,7 +191,7 @@ func (l load) meshswarm(b *meter) {
 		ops = append(ops, create(n))
 	}
 	service := func(id string, replicas uint64) {
-		spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: id},
+		spec := swarm.ServiceSpec{Name: id,
 			Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: &replicas}}}
 		if l.constrained {
 			spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.labels.zone==z0"}}

@@ -147,7 +147,7 @@ func (p *Planner) request(s *state.VolumeSet, service, why string) bool {
 		s.Requests = slices.Delete(s.Requests, i, i+1)
 	}
 	s.Requests = append(s.Requests, state.SnapshotRequest{
-		SnapshotAnswer: state.SnapshotAnswer{ID: p.NewID()}, Service: service, Reason: why, Since: p.Now,
+		ID: p.NewID(), Service: service, Reason: why, Since: p.Now,
 	})
 	return true
 }

@@ -35,7 +35,7 @@ var nicknames = map[string]string{
 func Parse(text string) (*Schedule, error) {
 	s := &Schedule{zone: time.UTC}
 	var fields []string
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		if name, value, ok := strings.Cut(word, "="); !ok {
 			fields = append(fields, word)
 		} else if err := s.set(name, value); err != nil {

@@ -158,7 +158,7 @@ func (r *Row) Features(value string) (needed []*feature.Feature) {
 	if r.Needs != nil && r.Needs != feature.Base {
 		needed = append(needed, r.Needs)
 	}
-	for _, item := range strings.Fields(strings.ReplaceAll(value, ",", " ")) {
+	for item := range strings.FieldsSeq(strings.ReplaceAll(value, ",", " ")) {
 		if f := r.Items[item]; f != nil {
 			needed = append(needed, f)
 		}

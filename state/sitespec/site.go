@@ -230,19 +230,20 @@ func (s Site) Route() string { return s.Host + s.Path }
 
 // String returns the site as ParseSite reads it.
 func (s Site) String() string {
-	text := s.Route()
+	var text strings.Builder
+	text.WriteString(s.Route())
 	if s.Port != 0 {
-		text += ":" + strconv.Itoa(int(s.Port))
+		text.WriteString(":" + strconv.Itoa(int(s.Port)))
 	}
 	for _, o := range siteOptions {
 		for _, value := range o.values(&s) {
-			text += "," + o.name
+			text.WriteString("," + o.name)
 			if o.form != "" {
-				text += "=" + quoteIfNeeded(value)
+				text.WriteString("=" + quoteIfNeeded(value))
 			}
 		}
 	}
-	return text
+	return text.String()
 }
 
 // Secrets returns the names of the secrets that the site uses.

@@ -34,12 +34,12 @@ type Stack struct {
 }
 
 // New returns a new stack.
-func New() Stack { return Stack{StackRecord: state.StackRecord{Defaults: Today}} }
+func New() Stack { return Stack{Defaults: Today} }
 
 // Existing returns a stack that has services. recorded is its record, or nil. deployed has its
 // services, and files those of its Compose files before Apply, each by name.
 func Existing(recorded *state.StackRecord, deployed, files map[string]*swarm.ServiceSpec) Stack {
-	s := Stack{StackRecord: state.StackRecord{Defaults: withoutRecord}}
+	s := Stack{Defaults: withoutRecord}
 	if recorded != nil {
 		s.Defaults = recorded.Defaults
 	}

@@ -31,7 +31,7 @@ const (
 
 // service returns a service with labels, which are separated by spaces.
 func service(labels string) *swarm.ServiceSpec {
-	spec := &swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "a", Labels: map[string]string{}}}
+	spec := &swarm.ServiceSpec{Name: "a", Labels: map[string]string{}}
 	spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
 	for label := range strings.FieldsSeq(labels) {
 		key, value, _ := strings.Cut(label, "=")
@@ -172,7 +172,7 @@ func TestUnchangedUntilAdopted(t *testing.T) {
 		}
 		s, first := redeploy(nil, have, file)
 		s, second := redeploy(&s.StackRecord, first, file)
-		have = &swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: maps.Clone(have.Labels)}, Mode: have.Mode,
+		have = &swarm.ServiceSpec{Labels: maps.Clone(have.Labels), Mode: have.Mode,
 			TaskTemplate: have.TaskTemplate}
 		New().Apply(have, []*Default{SharedVolumes, unnamedVolumes, ImageVolumes})
 		if d := cmp.Diff(have.Labels, first.Labels) + cmp.Diff(have.Labels, second.Labels); d != "" {

@@ -22,7 +22,7 @@ func (r release) writeImage(archs []string) error {
 			return fmt.Errorf("make the image for %s: %w", arch, err)
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}},
+			Add: image, Platform: &v1.Platform{OS: "linux", Architecture: arch},
 		})
 	}
 	dir, err := layout.Write(filepath.Join(r.work, "image"), empty.Index)

@@ -107,7 +107,7 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 		return err
 	}
 	defer log.Close()
-	r := &recorder{stage: stage{Name: name, Began: time.Now(), CPU: map[string]float64{}}, progress: progress,
+	r := &recorder{Name: name, Began: time.Now(), CPU: map[string]float64{}, progress: progress,
 		log: log, running: map[[2]string][]string{}, began: map[[2]string]time.Time{},
 		compiled: map[string][]string{}}
 	if err := r.save(dir); err != nil { // if this process is killed, the report still has the stage

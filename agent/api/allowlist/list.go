@@ -44,7 +44,7 @@ func (l List) parse() *fields {
 	}
 	stack := []*fields{{below: map[string]*fields{}}}
 	var last *fields
-	for _, word := range strings.Fields(strings.NewReplacer("{", " { ", "}", " } ").Replace(string(l))) {
+	for word := range strings.FieldsSeq(strings.NewReplacer("{", " { ", "}", " } ").Replace(string(l))) {
 		switch word {
 		case "{":
 			last.below = map[string]*fields{}

@@ -35,7 +35,7 @@ func TestShown(t *testing.T) {
 func TestReasonsPassTheFilter(t *testing.T) {
 	m := reason.Sprintf("new words: %s", reason.Private("hunter2")).As(reason.HookFailed)
 	labels := reason.Labeled(nil, m)
-	task := swarm.Task{Annotations: swarm.Annotations{Labels: labels}, Status: swarm.TaskStatus{Err: m.String()}}
+	task := swarm.Task{Labels: labels, Status: swarm.TaskStatus{Err: m.String()}}
 	checkFiltered(t, allowlist.Task, task, m, reason.TaskErr)
 
 	service := swarm.Service{UpdateStatus: &swarm.UpdateStatus{Message: m.String()}}

@@ -67,7 +67,7 @@ func TestGapsOfPaths(t *testing.T) {
 func TestBackupWithoutVolumesIsOneProblem(t *testing.T) {
 	stats, keys := api.Stats{Backups: &state.BackupStatus{}}, map[string]bool{}
 	var last Problem
-	for _, name := range strings.Fields("a b c d e f g") {
+	for name := range strings.FieldsSeq("a b c d e f g") {
 		stats.BackupGaps = append(stats.BackupGaps, state.BackupGap{Cause: state.GapStateOnly, Name: name})
 		for _, last = range problemsOf(nil, nil, nil, stats, now) {
 			keys[last.Key()] = true

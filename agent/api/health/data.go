@@ -200,14 +200,15 @@ func diskProblems(nodes []swarm.Node, stats api.Stats) (out []Problem) {
 			continue
 		}
 		name := cmp.Or(n.Description.Hostname, n.ID)
-		text := "has a failing disk (" + err + "): repair or replace it"
+		var text strings.Builder
+		text.WriteString("has a failing disk (" + err + "): repair or replace it")
 		for _, s := range stats.VolumeSets {
 			if s.Holder == n.ID && len(s.Volumes) > 0 && s.Change == nil && !s.InPlace {
-				text += "; `meshswarm volume restore " + s.Volumes[0] + "` restores the volume from a copy"
+				text.WriteString("; `meshswarm volume restore " + s.Volumes[0] + "` restores the volume from a copy")
 			}
 		}
 		out = append(out, Problem{
-			Severity: Error, Kind: KindNode, ID: n.ID, Name: name, Topic: "disk", Text: text,
+			Severity: Error, Kind: KindNode, ID: n.ID, Name: name, Topic: "disk", Text: text.String(),
 			Command: "meshswarm node logs " + name,
 			Code:    CodeDiskFails,
 		})

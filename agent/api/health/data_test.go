@@ -49,9 +49,8 @@ func TestPathProblems(t *testing.T) {
 func TestKeptVolumeProblems(t *testing.T) {
 	running := task(1, swarm.TaskStateRunning, 5, "")
 	kept := func(node string, slot int, created int64) state.NodePath {
-		return state.NodePath{NodeID: node, DataPath: state.DataPath{
-			Kind: state.PathKept, Path: "/data", Volume: node, Service: "db", Slot: slot, Created: created,
-		}}
+		return state.NodePath{NodeID: node,
+			Kind: state.PathKept, Path: "/data", Volume: node, Service: "db", Slot: slot, Created: created}
 	}
 	for want, c := range map[string]struct {
 		source string

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"strings"
+
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state/devices"
@@ -22,10 +24,11 @@ func leftOutProblems(s *swarm.Service) (all []Problem) {
 
 // whyWaiting returns why a task finds no node, and what the nodes have said about its devices at the last deploy.
 func whyWaiting(s *swarm.Service, t *swarm.Task) string {
-	text := taskText(t)
+	var text strings.Builder
+	text.WriteString(taskText(t))
 	_, awaited := devices.Problems(s.Spec.Labels)
 	for _, p := range awaited {
-		text += "; at the last deploy, " + p.Why
+		text.WriteString("; at the last deploy, " + p.Why)
 	}
-	return text
+	return text.String()
 }

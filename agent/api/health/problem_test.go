@@ -82,7 +82,7 @@ func TestNodes(t *testing.T) {
 func task(slot int, state swarm.TaskState, minutes time.Duration, err string) swarm.Task {
 	at := now.Add(-minutes * time.Minute)
 	t := swarm.Task{ServiceID: "s", Slot: slot, NodeID: "n", DesiredState: swarm.TaskStateRunning,
-		Meta: swarm.Meta{CreatedAt: at}, Status: swarm.TaskStatus{State: state, Timestamp: at, Err: err}}
+		CreatedAt: at, Status: swarm.TaskStatus{State: state, Timestamp: at, Err: err}}
 	if state == swarm.TaskStateFailed {
 		t.DesiredState, t.Status.ContainerStatus = swarm.TaskStateShutdown, &swarm.ContainerStatus{ExitCode: 1}
 	}
@@ -164,7 +164,7 @@ func TestFigures(t *testing.T) {
 		services = append(services, s)
 	}
 	pair := func(from, to string, refusals float64) api.Traffic {
-		return api.Traffic{From: from, To: to, TCPStats: api.TCPStats{Connections: 100, Refusals: refusals}}
+		return api.Traffic{From: from, To: to, Connections: 100, Refusals: refusals}
 	}
 	const advice = ": check that it listens on the port that they use | meshswarm service logs --tail 50 db"
 	for want, stats := range map[string]api.Stats{

@@ -72,7 +72,7 @@ func TestSiteFailures(t *testing.T) {
 			all.Services[0].Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: &c.replicas}
 			if c.starting {
 				all.Tasks = []swarm.Task{{
-					ServiceID: "s", Meta: swarm.Meta{CreatedAt: now}, DesiredState: swarm.TaskStateRunning,
+					ServiceID: "s", CreatedAt: now, DesiredState: swarm.TaskStateRunning,
 					Status: swarm.TaskStatus{State: swarm.TaskStatePreparing},
 				}}
 			}
@@ -98,9 +98,9 @@ func TestSiteWithoutTask(t *testing.T) {
 		return t
 	}
 	ended := func(to swarm.TaskState, ago time.Duration) swarm.Task {
-		t := swarm.Task{ServiceID: "s", Slot: 1, NodeID: "n", DesiredState: swarm.TaskStateShutdown}
-		t.CreatedAt = now.Add(-24 * time.Hour)
-		t.Status = swarm.TaskStatus{State: to, Timestamp: now.Add(-ago), ContainerStatus: &swarm.ContainerStatus{}}
+		t := swarm.Task{ServiceID: "s", Slot: 1, NodeID: "n", DesiredState: swarm.TaskStateShutdown,
+			CreatedAt: now.Add(-24 * time.Hour),
+			Status:    swarm.TaskStatus{State: to, Timestamp: now.Add(-ago), ContainerStatus: &swarm.ContainerStatus{}}}
 		return t
 	}
 	busy := reason.Public("does not answer GET a.test/ on port 80: 503").As(reason.NotServing)

@@ -89,9 +89,9 @@ func TestDataOnWithCopies(t *testing.T) {
 
 func TestVanishedVolumeIsAnError(t *testing.T) {
 	why := reason.Public("waits for its volume data").As(reason.VolumeVanished)
-	task := swarm.Task{ServiceID: "db", Slot: 1, NodeID: "n1", DesiredState: swarm.TaskStateRunning}
-	task.Status = swarm.TaskStatus{State: swarm.TaskStatePreparing, Err: why.String()}
-	task.Labels = reason.Labeled(nil, why)
+	task := swarm.Task{ServiceID: "db", Slot: 1, NodeID: "n1", DesiredState: swarm.TaskStateRunning,
+		Status: swarm.TaskStatus{State: swarm.TaskStatePreparing, Err: why.String()},
+		Labels: reason.Labeled(nil, why)}
 	service := swarm.Service{ID: "db", ServiceStatus: &swarm.ServiceStatus{DesiredTasks: 1}}
 
 	got := serviceProblems(&Swarm{}, &service, []*swarm.Task{&task}, time.Time{})

@@ -32,7 +32,7 @@ func (o *oneImage) Open(_ context.Context, id, _ string) (*snapshot.ImageReader,
 	o.opened++
 	layer := snapshot.Layer{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(id))), Size: int64(len(id))}
 	return &snapshot.ImageReader{
-		Image: snapshot.Image{ID: id, Root: id, Layers: []snapshot.Layer{layer}}, Close: func() {},
+		ID: id, Root: id, Layers: []snapshot.Layer{layer}, Close: func() {},
 		WriteLayer: func(_ context.Context, w io.Writer, _ string, _ int64) error {
 			_, err := io.WriteString(w, id)
 			return err

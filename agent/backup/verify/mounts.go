@@ -94,8 +94,8 @@ func mountIn(sets []*state.VolumeSet, d state.Data) (_ restored, ok bool) {
 			continue
 		}
 
-		m := restored{set: s, isPath: d.Path != ""}
-		m.Mount = mount.Mount{Type: mount.TypeVolume, Source: volume, Target: d.Target, ReadOnly: d.ReadOnly}
+		m := restored{set: s, isPath: d.Path != "",
+			Mount: mount.Mount{Type: mount.TypeVolume, Source: volume, Target: d.Target, ReadOnly: d.ReadOnly}}
 		m.setSubpath(rest)
 		return m, true
 	}

@@ -145,7 +145,7 @@ func (w *world) backUp() {
 	service.Spec.Labels = w.labels
 	secret := &state.Secret{ID: "pw"}
 	secret.Spec.Name, secret.Spec.Data = "pw", []byte("secret")
-	backups := &state.Backups{Volumes: true, Images: true, BackupStatus: state.BackupStatus{Last: w.now}}
+	backups := &state.Backups{Volumes: true, Images: true, Last: w.now}
 	view := state.New().View().With(append([]state.Object{
 		&state.Cluster{ID: "swarm", Level: state.Level, Backups: backups}, service, secret,
 		&state.VolumeSet{ID: "set", Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db", Slot: 1}},

@@ -149,7 +149,7 @@ func (a *appender) open(at int64) (err error) {
 	last := sr.lastSegment()
 	a.isNew = last == nil || last.Number+1 != sr.next || !a.fits(last.extent, at)
 	if a.isNew {
-		last = &segment{series: sr, name: fileName(sr.origin, sr.next), extent: extent{First: at, Number: sr.next}}
+		last = &segment{series: sr, name: fileName(sr.origin, sr.next), First: at, Number: sr.next}
 	}
 	a.segment, a.extent, last.busy = last, last.extent, true
 	s.mu.Unlock()

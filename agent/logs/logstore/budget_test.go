@@ -48,8 +48,8 @@ func TestFairness(t *testing.T) {
 // TestVictim has cases that would take many files.
 func TestVictim(t *testing.T) {
 	segmentOf := func(version uint64, last, size int64, protected bool) *segment {
-		sr := &series{origin: origin{Source: logs.Source{Version: version}}}
-		return &segment{series: sr, extent: extent{Last: last, Size: size * blockSize, Protected: protected}}
+		sr := &series{Source: logs.Source{Version: version}}
+		return &segment{series: sr, Last: last, Size: size * blockSize, Protected: protected}
 	}
 	var manyDeploys []*segment
 	for v := range int64(separateVersions + 3) {

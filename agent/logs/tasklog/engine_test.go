@@ -66,10 +66,10 @@ func (n *node) start(size int64) *Collector {
 func (n *node) run(task state.Task) *fakeContainer {
 	task.ServiceName = "shop_web"
 	assigned := state.AssignedTask{Task: task, ServiceLabels: map[string]string{state.LabelStack: "shop"}}
-	c := &fakeContainer{Summary: container.Summary{ID: "c-" + task.ID, State: container.StateRunning,
+	c := &fakeContainer{ID: "c-" + task.ID, State: container.StateRunning,
 		Created: time.Now().Unix(), Labels: map[string]string{
 			state.LabelSwarm: "swarm", state.LabelNode: "node", state.LabelTask: task.ID, Label: Record(&assigned),
-		}}}
+		}}
 	n.change(func() { n.containers = append(n.containers, c) })
 	return c
 }

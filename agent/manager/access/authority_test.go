@@ -92,7 +92,7 @@ func TestRequestCheck(t *testing.T) {
 		"invalid address": func(r *Request) { r.Hosts = []string{"*.example"} },
 		"at most 9":       func(r *Request) { r.Hosts = make([]string, api.MaxHosts+1) },
 	} {
-		r := Request{Rights: Rights{Name: "ada", Role: Viewer}, Validity: time.Hour}
+		r := Request{Name: "ada", Role: Viewer, Validity: time.Hour}
 		change(&r)
 		if err := r.Check(); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v, want %q", err, want)

@@ -166,7 +166,7 @@ func swarmVolumesOf(v state.View, f filters.Args) []api.SwarmVolume {
 		if !MatchVolume(f, c) {
 			continue
 		}
-		x := api.SwarmVolume{EngineVolume: state.EngineVolume{Volume: *ToVolume(c)}, Node: placesOf(v, c)}
+		x := api.SwarmVolume{Volume: *ToVolume(c), Node: placesOf(v, c)}
 		for _, t := range v.Tasks() {
 			if !state.Terminal(t.Status.State) &&
 				slices.ContainsFunc(t.Volumes, func(u state.VolumeUse) bool { return u.ID == c.ID }) {

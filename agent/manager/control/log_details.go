@@ -30,7 +30,7 @@ func cutDetails(line []byte) (details []backend.LogAttr, text []byte) {
 	if len(head) == 0 {
 		return nil, text
 	}
-	for _, pair := range strings.Split(string(head), ",") {
+	for pair := range strings.SplitSeq(string(head), ",") {
 		k, v, ok := strings.Cut(pair, "=")
 		key, kerr := url.QueryUnescape(k)
 		value, verr := url.QueryUnescape(v)

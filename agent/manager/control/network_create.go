@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"slices"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/filters"
@@ -105,12 +106,7 @@ func needsIngress(s *state.Service) bool {
 	if s.Spec.EndpointSpec == nil {
 		return false
 	}
-	for _, p := range s.Spec.EndpointSpec.Ports {
-		if state.Ingress(p) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Spec.EndpointSpec.Ports, state.Ingress)
 }
 
 // PruneNetworks removes all unused networks, except the ingress network.

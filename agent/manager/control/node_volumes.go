@@ -92,10 +92,10 @@ func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node, list stat
 				known.CreatedAt = v.Created.Format(time.RFC3339)
 			}
 			out.Volumes = append(out.Volumes, api.SwarmVolume{
-				EngineVolume: state.EngineVolume{Volume: known},
-				NodeID:       n.ID,
-				Node:         n.Name(),
-				Away:         true,
+				Volume: known,
+				NodeID: n.ID,
+				Node:   n.Name(),
+				Away:   true,
 			})
 		}
 	}

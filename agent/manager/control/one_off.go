@@ -43,7 +43,7 @@ func (r request) createOneOff() (any, error) {
 		}
 		rev.Spec.ContainerSpec.TTY, rev.Spec.ContainerSpec.OpenStdin = spec.TTY, true
 		rev.Spec.LogDriver = oneOffLogDriver(v, rev.Spec.LogDriver)
-		whole := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: s.Spec.Name}, TaskTemplate: rev.Spec}
+		whole := swarm.ServiceSpec{Name: s.Spec.Name, TaskTemplate: rev.Spec}
 		if _, err := validate.Service(whole); err != nil {
 			return nil, err
 		}

@@ -42,10 +42,8 @@ func checkIngress(v state.View, ports []swarm.PortConfig) error {
 	if ingressNetwork(v) != nil {
 		return nil
 	}
-	for _, p := range ports {
-		if state.Ingress(p) {
-			return apierr.Invalid("service needs ingress network, but no ingress network is present")
-		}
+	if slices.ContainsFunc(ports, state.Ingress) {
+		return apierr.Invalid("service needs ingress network, but no ingress network is present")
 	}
 	return nil
 }

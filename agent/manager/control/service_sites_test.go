@@ -30,7 +30,7 @@ func siteService(name, sites string, ports ...uint32) *state.Service {
 func siteView(t *testing.T, objects ...state.Object) state.View {
 	t.Helper()
 	secret := func(name, data string) *state.Secret {
-		spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(data)}
+		spec := swarm.SecretSpec{Name: name, Data: []byte(data)}
 		return &state.Secret{ID: name, Spec: spec}
 	}
 	store := state.New()

@@ -33,7 +33,7 @@ func edit[T state.Object](w *world, get func(state.View) T, change func(T)) {
 }
 
 func (w *world) create(name string, change func(*swarm.ServiceSpec)) error {
-	spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: name}}
+	spec := swarm.ServiceSpec{Name: name}
 	spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "app:1"}
 	change(&spec)
 	_, err := w.backend.CreateService(spec, "", false)
@@ -102,13 +102,13 @@ func TestTooLargeIsRefused(t *testing.T) {
 		}
 
 		n := w.store.View().Node("n1")
-		spec := swarm.NodeSpec{Role: "worker", Availability: "active"}
-		spec.Labels = labels(1500)
+		spec := swarm.NodeSpec{Role: "worker", Availability: "active",
+			Labels: labels(1500)}
 		err := w.backend.UpdateNode(n.ID, n.Version.Index, spec)
 		wantInvalid(t, err, "node n1 is too large to be stored: its labels")
 		w.backend.HasNetwork = func(string) bool { return false }
 		_, err = w.backend.CreateNetwork(network.CreateRequest{
-			Name: "big", CreateOptions: network.CreateOptions{Driver: "overlay", Labels: labels(1500)},
+			Name: "big", Driver: "overlay", Labels: labels(1500),
 		})
 		wantInvalid(t, err, "network big is too large to be stored: its labels")
 

@@ -69,9 +69,9 @@ func (v *taskView) network(id string) swarm.Network {
 func (v *taskView) task(t *state.Task) swarm.Task {
 	out := swarm.Task{
 		ID: t.ID, Meta: t.Meta,
-		Annotations: swarm.Annotations{Labels: map[string]string{}},
-		Spec:        v.spec(t),
-		ServiceID:   t.ServiceID, Slot: t.Slot, NodeID: t.NodeID,
+		Labels:    map[string]string{},
+		Spec:      v.spec(t),
+		ServiceID: t.ServiceID, Slot: t.Slot, NodeID: t.NodeID,
 		Status: t.Status, DesiredState: t.DesiredState, GenericResources: t.GenericResources, Volumes: attachments(t),
 	}
 	out.Status.PortStatus.Ports = nil // see state.Observed

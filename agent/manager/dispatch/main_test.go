@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/volume"
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
@@ -303,7 +302,7 @@ func (n *node) Volumes(_ context.Context, req state.VolumeRequest) (state.Volume
 	if req.Do != state.VolumesList {
 		return state.VolumeAnswer{}, errors.New("volume data is in use by web.1")
 	}
-	data := state.EngineVolume{Volume: volume.Volume{Name: "data"}, UsedBy: []string{"web.1"}}
+	data := state.EngineVolume{Name: "data", UsedBy: []string{"web.1"}}
 	return state.VolumeAnswer{Volumes: []state.EngineVolume{data}}, nil
 }
 

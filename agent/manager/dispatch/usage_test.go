@@ -43,7 +43,7 @@ func TestUsage(t *testing.T) {
 	n := f.startNode("n1", m)
 	f.becomes("n1", swarm.NodeStateReady)
 	service := func(id string, ports ...swarm.PortConfig) *state.Service {
-		spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: id}}
+		spec := swarm.ServiceSpec{Name: id}
 		return &state.Service{ID: id, Spec: spec, Endpoint: swarm.Endpoint{Ports: ports}}
 	}
 	applied := func() {

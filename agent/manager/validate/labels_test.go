@@ -14,7 +14,7 @@ import (
 
 func serviceWithLabel(key, value string) swarm.ServiceSpec {
 	return swarm.ServiceSpec{
-		Annotations:  swarm.Annotations{Name: "web", Labels: map[string]string{key: value}},
+		Name: "web", Labels: map[string]string{key: value},
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "nginx"}},
 	}
 }

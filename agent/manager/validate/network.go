@@ -59,7 +59,7 @@ func NetworkSpec(req network.CreateRequest) (swarm.NetworkSpec, error) {
 		}
 	}
 	spec := swarm.NetworkSpec{
-		Annotations:         swarm.Annotations{Name: req.Name, Labels: Labels(req.Labels)},
+		Name: req.Name, Labels: Labels(req.Labels),
 		DriverConfiguration: &swarm.Driver{Name: Overlay, Options: req.Options},
 		IPv6Enabled:         req.EnableIPv6 != nil && *req.EnableIPv6,
 		Internal:            req.Internal, Attachable: req.Attachable, Ingress: req.Ingress,

@@ -26,8 +26,8 @@ func TestReleasedLabels(t *testing.T) {
 		}
 		today[label] = ""
 		for _, value := range []string{"auto", "off", "0s", "10m"} {
-			spec := swarm.ServiceSpec{Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: &one}}}
-			spec.Labels = map[string]string{label: value}
+			spec := swarm.ServiceSpec{Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: &one}},
+				Labels: map[string]string{label: value}}
 			if strings.HasPrefix(label, state.LabelPrefix) && validateOwnLabels(&spec) == nil {
 				today[label+"="+value] = "of a service"
 			}

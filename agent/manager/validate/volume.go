@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
@@ -23,10 +22,8 @@ func CheckVolume(o volume.CreateOptions) error {
 // VolumeSpec converts the request for a cluster volume.
 func VolumeSpec(o volume.CreateOptions) state.VolumeSpec {
 	return state.VolumeSpec{
-		Annotations: swarm.Annotations{
-			Name:   o.Name,
-			Labels: Labels(o.Labels),
-		},
+		Name:              o.Name,
+		Labels:            Labels(o.Labels),
 		Driver:            o.Driver,
 		Options:           o.DriverOpts,
 		ClusterVolumeSpec: *o.ClusterVolumeSpec,

@@ -17,7 +17,7 @@ func named(kind, name string) swarm.GenericResource {
 }
 
 func TestNewSettings(t *testing.T) {
-	base := Config{DataDir: "/d", Socket: "/s", Flags: Flags{Hostname: "h"}}
+	base := Config{DataDir: "/d", Socket: "/s", Hostname: "h"}
 	tests := map[string]struct {
 		change func(*Config)
 		err    string

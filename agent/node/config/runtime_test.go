@@ -85,7 +85,7 @@ func TestChooseRuntime(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, m := t.TempDir(), Stored{Flags: Flags{OCIRuntime: c.kept}}
+			dir, m := t.TempDir(), Stored{OCIRuntime: c.kept}
 			if c.of02 {
 				dir = dataDirOf02(t)
 			}

@@ -30,7 +30,7 @@ func TestWithFlags(t *testing.T) {
 		t.Errorf("without flags (-first +later):\n%s", d)
 	}
 	m.Remember(Config{
-		Flags: Flags{ListenAddr: "192.0.2.9:3001", DataPathPort: 5001, Labels: map[string]string{"c": "d"}},
+		ListenAddr: "192.0.2.9:3001", DataPathPort: 5001, Labels: map[string]string{"c": "d"},
 	})
 	if d := cmp.Diff(every, every.or(m.Flags)); d != "" {
 		t.Errorf("with flags (-given +taken):\n%s", d)
@@ -55,7 +55,7 @@ func TestOwnName(t *testing.T) {
 		t.Fatal(err)
 	}
 	var m Stored
-	m.Remember(Config{Flags: Flags{Hostname: name}})
+	m.Remember(Config{Hostname: name})
 	if m.Hostname != "" {
 		t.Errorf("the machine's name is kept: %s", m.Hostname)
 	}

@@ -38,7 +38,7 @@ func sample(t *testing.T) view {
 			TaskID: id, ServiceID: service, NodeID: node, Slot: slot, Name: service + "." + id, State: st, Addrs: addrs,
 		}
 	}
-	return view{self: "n1", Assignments: state.Assignments{
+	return view{self: "n1",
 		Networks: map[string]state.AssignedNetwork{
 			"in": {
 				ID: "in", Name: "ingress", Ingress: true, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/20")},
@@ -80,8 +80,7 @@ func sample(t *testing.T) view {
 				},
 			},
 			"n3": {ID: "n3"}, // joined, has no mesh address yet: nothing can be sent to it
-		},
-	}}
+		}}
 }
 
 func TestTablesPorts(t *testing.T) {

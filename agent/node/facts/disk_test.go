@@ -78,7 +78,7 @@ func TestRunWaitsForTheDisk(t *testing.T) {
 	for name, takes := range map[string]time.Duration{"slow": diskPatience / 2, "broken": time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			s, err := config.NewSettings(config.Config{
-				DataDir: t.TempDir(), Socket: "/s", Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1"},
+				DataDir: t.TempDir(), Socket: "/s", Hostname: "h", ListenAddr: "127.0.0.1",
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -18,7 +18,7 @@ func TestEngineWatch(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		s, err := config.NewSettings(config.Config{
 			DataDir: "/d", Socket: "/s",
-			Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1", EngineTimeout: time.Minute},
+			Hostname: "h", ListenAddr: "127.0.0.1", EngineTimeout: time.Minute,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -34,10 +34,8 @@ func (d describes) VolumesDir() string { return "" }
 func TestFirstFacts(t *testing.T) {
 	s, err := config.NewSettings(config.Config{
 		DataDir: "/d", Socket: "/s",
-		Flags: config.Flags{
-			Hostname: "h", ListenAddr: "127.0.0.1", Labels: map[string]string{"a": "b"},
-			GenericResources: []swarm.GenericResource{gpus(2)},
-		},
+		Hostname: "h", ListenAddr: "127.0.0.1", Labels: map[string]string{"a": "b"},
+		GenericResources: []swarm.GenericResource{gpus(2)},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +87,7 @@ func TestFirstFacts(t *testing.T) {
 // A node that can start no container says so until it can. It does not give up the tasks that run.
 func TestStartErrorIsReported(t *testing.T) {
 	s, err := config.NewSettings(config.Config{
-		DataDir: "/d", Socket: "/s", Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1"},
+		DataDir: "/d", Socket: "/s", Hostname: "h", ListenAddr: "127.0.0.1",
 	})
 	if err != nil {
 		t.Fatal(err)

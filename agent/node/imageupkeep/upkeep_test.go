@@ -15,7 +15,7 @@ import (
 func TestNeedsImage(t *testing.T) {
 	spec := func(image string) swarm.ServiceSpec {
 		return swarm.ServiceSpec{
-			Annotations:  swarm.Annotations{Name: "web"},
+			Name:         "web",
 			TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: image}},
 		}
 	}

@@ -144,7 +144,7 @@ func TestRates(t *testing.T) {
 		s.step()
 	}
 	web := api.Usage{CPU: 0.5, Memory: 100, DiskRead: 1, DiskWrite: 2, BytesOut: 3}
-	db := api.Usage{Memory: 200, BytesIn: 7, TCPStats: api.TCPStats{Retransmissions: 2}}
+	db := api.Usage{Memory: 200, BytesIn: 7, Retransmissions: 2}
 	served := db
 	served.Connections, served.Refusals, served.RTT = 4, 1, 0.003
 	want := api.Stats{
@@ -159,7 +159,7 @@ func TestRates(t *testing.T) {
 		Services: []api.ServiceStats{{ID: "db", Usage: served}, {ID: "web", Usage: web}},
 		Traffic: []api.Traffic{{To: "web", Sent: 5}, {
 			From: "web", To: "db", Sent: 100, Received: 900,
-			TCPStats: api.TCPStats{Connections: 4, Refusals: 1, Retransmissions: 3, RTT: 0.003},
+			Connections: 4, Refusals: 1, Retransmissions: 3, RTT: 0.003,
 		}},
 	}
 	equal(t, "stats", s.Stats(), want)

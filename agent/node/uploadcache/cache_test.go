@@ -27,7 +27,7 @@ var (
 )
 
 func keyOf(stack, owner, name string) Key {
-	return Key{Key: delta.Key{Stack: stack, Name: name}, Owner: owner}
+	return Key{Stack: stack, Name: name, Owner: owner}
 }
 
 func newCache(t testing.TB) *Cache {

@@ -222,11 +222,12 @@ func wordsOf(cause error) reason.Message {
 			"`meshswarm swarm update --acme-ca`")
 	}
 	problem, _ := errors.AsType[acme.Problem](cause)
-	words := cmp.Or(problem.Detail, cause.Error())
+	var words strings.Builder
+	words.WriteString(cmp.Or(problem.Detail, cause.Error()))
 	for _, sub := range problem.Subproblems {
-		words += "; " + sub.Detail
+		words.WriteString("; " + sub.Detail)
 	}
-	return unmarked(reason.Clip(words, maxWords))
+	return unmarked(reason.Clip(words.String(), maxWords))
 }
 
 // explain says what a failed validation means for the user (RFC 8555, 6.7).

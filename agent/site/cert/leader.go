@@ -71,7 +71,7 @@ type Leader struct {
 func NewLeader(c LeaderConfig) *Leader {
 	return &Leader{
 		LeaderConfig: c,
-		feed:         feed{changed: make(chan struct{})},
+		changed:      make(chan struct{}),
 		resolver:     dnszone.Resolver{Dial: c.DialDNS},
 		watchEvery:   watchPeriod,
 		propagation:  propagationTime,

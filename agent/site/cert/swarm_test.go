@@ -182,7 +182,7 @@ func (s *fakeSwarm) secret(name string, data ...[]byte) {
 	if old := s.store.View().SecretByName(name); old != nil {
 		s.remove(old)
 	}
-	spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}, Data: bytes.Join(data, nil)}
+	spec := swarm.SecretSpec{Name: name, Data: bytes.Join(data, nil)}
 	s.put(&state.Secret{ID: state.NewID(), Spec: spec})
 }
 

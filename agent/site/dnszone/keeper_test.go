@@ -64,7 +64,7 @@ func (s *fakeSwarm) put(o state.Object) {
 }
 
 func (s *fakeSwarm) elect() {
-	s.term = &term{Keeper: Keeper{Store: s.store, Propose: s.propose, Logger: slog.New(slog.DiscardHandler)}}
+	s.term = &term{Store: s.store, Propose: s.propose, Logger: slog.New(slog.DiscardHandler)}
 	s.term.Verify = func(context.Context) error { return nil }
 }
 

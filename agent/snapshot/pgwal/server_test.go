@@ -32,7 +32,7 @@ func check(t testing.TB, err error) {
 func newServer(t testing.TB) *server {
 	s := &server{
 		t: t, dir: t.TempDir(), version: 1300, end: 1<<32 - testSegment,
-		control: control{system: 7, state: stateProduction, timeline: 1, pageSize: testPage, segmentSize: testSegment},
+		system: 7, state: stateProduction, timeline: 1, pageSize: testPage, segmentSize: testSegment,
 	}
 	for _, name := range []string{"global", "pg_wal", "pg_tblspc"} {
 		check(t, os.Mkdir(s.path(name), 0o700))

@@ -168,7 +168,7 @@ func (a *applier) enter(dir string) (*openDir, error) {
 		return nil, err
 	}
 	for _, name := range strings.Split(dir, "/")[len(a.dirs):] {
-		d := &openDir{file: file{dir: unix.AT_FDCWD}, path: name}
+		d := &openDir{dir: unix.AT_FDCWD, path: name}
 		if len(a.dirs) > 0 {
 			parent := a.dirs[len(a.dirs)-1]
 			d.dir, d.name, d.path = parent.fd, name, parent.path+"/"+name
@@ -385,7 +385,7 @@ func (a *applier) setMetadata(f *file, e *snapshot.Entry) (err error) {
 	if f.stat.Mtim, err = unix.TimeToTimespec(e.ModTime); err != nil {
 		return err
 	}
-	kept := owners.Record{Owner: owners.Owner{UID: e.UID, GID: e.GID}, Mode: e.Mode}
+	kept := owners.Record{UID: e.UID, GID: e.GID, Mode: e.Mode}
 	uid, gid, mode := e.UID, e.GID, e.Mode
 	standIn := isDevice(e.Type) && f.fd >= 0
 	switch {

@@ -366,7 +366,7 @@ func TestSingleUserKeepsOwners(t *testing.T) {
 // Whoever can write to a file can set its attributes.
 func TestForgedOwnerIsIgnored(t *testing.T) {
 	m, got := newMirror(t, t.TempDir()), &entries{}
-	forged := owners.Record{Owner: owners.Owner{UID: 4242}, Device: 'b', Major: 8}.Encode(0o666)
+	forged := owners.Record{UID: 4242, Device: 'b', Major: 8}.Encode(0o666)
 	path := m.from + "/file"
 	check(t, os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o666), unix.Setxattr(path, owners.Attribute, forged, 0))
 	_, err := m.scan(Request{}, got)

@@ -66,7 +66,7 @@ func TestReadWithoutCapabilities(t *testing.T) {
 	check(t, os.Chmod(m.from, 0o755), os.Mkdir(in("a"), 0o700), os.WriteFile(in("a/f"), nil, 0o600),
 		os.Link(in("a/f"), in("a/g")), os.Chmod(in("a/f"), 0), os.Chmod(in("a"), 0o600),
 		os.Mkdir(in("b"), 0o700), os.Symlink("x", in("b/link")),
-		owners.Write(in("b"), unix.S_IFDIR|0o700, owners.Record{Owner: owners.Owner{UID: 9, GID: 8}, Mode: 0o11}, nil))
+		owners.Write(in("b"), unix.S_IFDIR|0o700, owners.Record{UID: 9, GID: 8, Mode: 0o11}, nil))
 	want := []snapshot.Entry{
 		{Path: "v", Type: snapshot.Dir, Mode: 0o755, UID: 7, GID: 7},
 		{Path: "v/a", Type: snapshot.Dir, Mode: 0o600, UID: 7, GID: 7},

@@ -169,7 +169,7 @@ func (s step) set(ctx context.Context, p state.VolumePlace, to volume.PublishSta
 // attach attaches the volume to a node, which may then mount it. In CSI's words, the controller publishes it.
 func (s step) attach(ctx context.Context, node string) error {
 	c := s.volume
-	p := state.VolumePlace{PublishStatus: volume.PublishStatus{NodeID: node}}
+	p := state.VolumePlace{NodeID: node}
 	if old := c.On(node); old != nil {
 		p = *old
 	}

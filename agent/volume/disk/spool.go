@@ -99,7 +99,7 @@ func (s *spool) flush() error {
 		return nil
 	}
 
-	later := &lastBlocks{passes: map[blockID]int{}, position: position{pass: 1}}
+	later := &lastBlocks{passes: map[blockID]int{}, pass: 1}
 	if err := s.decode(s.ends[0], later); err != nil {
 		return err
 	}

@@ -59,9 +59,8 @@ func (d *Disk) writers(ctx context.Context, names []string) (out []writer, err e
 		case !found.State.Running && !found.State.Paused:
 			continue
 		}
-		w := writer{Container: pause.Container{
-			ID: c.ID, Name: strings.TrimPrefix(found.Name, "/"), Pid: found.State.Pid,
-		}}
+		w := writer{
+			ID: c.ID, Name: strings.TrimPrefix(found.Name, "/"), Pid: found.State.Pid}
 		if engine.Builtin() {
 			w.Dir = strings.TrimSuffix(found.LogPath, "/"+shim.LogFile)
 		}

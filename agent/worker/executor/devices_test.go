@@ -8,7 +8,6 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
-	"github.com/docker/docker/api/types/system"
 
 	"github.com/meshswarm/meshswarm/state/devices"
 )
@@ -20,15 +19,15 @@ func TestDevicesOfEngines(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "gpu.yaml"), []byte(spec), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	rootless := Engine{Info: system.Info{SecurityOptions: []string{"name=rootless"}}}
+	rootless := Engine{SecurityOptions: []string{"name=rootless"}}
 	for _, c := range []struct {
 		engine      Engine
 		entry, want string
 	}{
-		{Engine{Info: system.Info{CDISpecDirs: []string{dir}}}, "nvidia.com/gpu*1", "cdi nvidia.com/gpu=0"},
+		{Engine{CDISpecDirs: []string{dir}}, "nvidia.com/gpu*1", "cdi nvidia.com/gpu=0"},
 		{Engine{}, "nvidia.com/gpu*1", "its Docker has no CDI"},
-		{Engine{Info: system.Info{ServerVersion: "4.3.1"}, Podman: true}, "nvidia.com/gpu*1", "they need 5.4"},
-		{Engine{Info: system.Info{ID: BuiltinID, DefaultRuntime: "runsc"}}, "/dev/null", "gVisor"},
+		{Engine{ServerVersion: "4.3.1", Podman: true}, "nvidia.com/gpu*1", "they need 5.4"},
+		{Engine{ID: BuiltinID, DefaultRuntime: "runsc"}, "/dev/null", "gVisor"},
 		{Engine{Podman: true}, "/dev/null:/dev/a:r", "/dev/null /dev/a r"},
 		{rootless, "/dev/null:/dev/a", "bind /dev/null /dev/a"},
 	} {

@@ -52,7 +52,7 @@ func dataDirectories(t *state.AssignedTask) (dirs []string) {
 	}
 
 	spec := &swarm.ServiceSpec{
-		Annotations:  swarm.Annotations{Name: t.Task.ServiceName, Labels: t.ServiceLabels},
+		Name: t.Task.ServiceName, Labels: t.ServiceLabels,
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: t.Spec.ContainerSpec},
 	}
 	for _, d := range state.DataOf(spec, nil) {

@@ -18,8 +18,8 @@ import (
 func TestLogLimit(t *testing.T) {
 	const none, limit = "{ map[]}", "{json-file map[max-file:3 max-size:10m]}"
 	const file = "{k8s-file map[]}"
-	docker := Engine{Info: system.Info{LoggingDriver: "json-file"}}
-	journald := Engine{Info: system.Info{LoggingDriver: "journald"}}
+	docker := Engine{LoggingDriver: "json-file"}
+	journald := Engine{LoggingDriver: "journald"}
 	podman := Engine{Podman: true}
 	for name, tt := range map[string]struct {
 		info     Engine

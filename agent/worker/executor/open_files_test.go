@@ -25,7 +25,7 @@ func TestRaiseOpenFiles(t *testing.T) {
 	} {
 		c := assemble(Config{Client: podmanAPI(t, nil)}).controller(state.AssignedTask{})
 		c.engine.openFiles.Store(&tt.inherited)
-		host := &container.HostConfig{Resources: container.Resources{Ulimits: tt.own}}
+		host := &container.HostConfig{Ulimits: tt.own}
 		if err := c.raiseOpenFiles(t.Context(), host, tt.info); err != nil || fmt.Sprint(host.Ulimits) != tt.want {
 			t.Errorf("%s: %v, %v, want %s", name, host.Ulimits, err, tt.want)
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
@@ -154,7 +153,7 @@ func TestPodmanGetsOnlyVariablesWithValues(t *testing.T) {
 // TestReportedGaps: a node reports what its engine lacks, and nothing else.
 func TestReportedGaps(t *testing.T) {
 	podman := func(version string, options ...string) Engine {
-		return Engine{Podman: true, Info: system.Info{ServerVersion: version, SecurityOptions: options}}
+		return Engine{Podman: true, ServerVersion: version, SecurityOptions: options}
 	}
 	subpath, interval := state.MissingSubpath.Entry(), state.MissingStartInterval.Entry()
 	ulimits := state.NoLimit(state.LimitUlimits)

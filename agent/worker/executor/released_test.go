@@ -8,7 +8,6 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
@@ -45,7 +44,7 @@ func TestReleasedLabels(t *testing.T) {
 	}
 	defer api.Close()
 	e := assemble(Config{Client: api, SwarmID: "SWARM-ID", NodeID: "NODE-ID", Hostname: "HOST"})
-	e.engine.setInfo(&Engine{Info: system.Info{OSType: "linux", Architecture: "x86_64"}})
+	e.engine.setInfo(&Engine{OSType: "linux", Architecture: "x86_64"})
 	spec := &swarm.ContainerSpec{
 		Image:  "web",
 		Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data", Target: "/data"}},

@@ -193,7 +193,7 @@ func TestCheckRuntime(t *testing.T) {
 
 // The host network of rootless Docker is not that of the machine.
 func TestOwnNetworkOfRootlessEngine(t *testing.T) {
-	rootless := Engine{Info: system.Info{SecurityOptions: []string{"name=seccomp,profile=builtin", "name=rootless"}}}
+	rootless := Engine{SecurityOptions: []string{"name=seccomp,profile=builtin", "name=rootless"}}
 	builtin, podman := rootless, rootless
 	builtin.ID, podman.Podman = BuiltinID, true
 	ports := &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80, PublishedPort: 80}}}
@@ -240,7 +240,7 @@ func TestGlobalTask(t *testing.T) {
 		},
 	}
 	e := assemble(Config{NodeID: "node1", Hostname: "host1"})
-	e.engine.setInfo(&Engine{Info: system.Info{OSType: "linux", Architecture: "x86_64"}})
+	e.engine.setInfo(&Engine{OSType: "linux", Architecture: "x86_64"})
 	made, err := e.Controller(at)
 	if err != nil {
 		t.Fatal(err)
@@ -297,7 +297,7 @@ func TestIgnoredOptions(t *testing.T) {
 		},
 	})
 	e := assemble(Config{Client: api, Hostname: "node"})
-	info := Engine{Info: system.Info{ID: BuiltinID, DefaultRuntime: gVisorRuntime}}
+	info := Engine{ID: BuiltinID, DefaultRuntime: gVisorRuntime}
 	e.engine.setInfo(&info)
 	c := e.controller(state.AssignedTask{})
 	c.image.name = "image"

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/system"
 )
 
 func TestTrialKeepsTheSwapLimit(t *testing.T) {
@@ -15,8 +14,8 @@ func TestTrialKeepsTheSwapLimit(t *testing.T) {
 		"the engine's default": {0, 0},
 		"no limit":             {-1, 0},
 	} {
-		host := &container.HostConfig{Resources: container.Resources{Memory: ofService, MemorySwap: c.memorySwap}}
-		confineTrial(host, Engine{Info: system.Info{MemoryLimit: true}}, ofTrial)
+		host := &container.HostConfig{Memory: ofService, MemorySwap: c.memorySwap}
+		confineTrial(host, Engine{MemoryLimit: true}, ofTrial)
 		if host.Memory != ofTrial || host.MemorySwap != c.want {
 			t.Errorf("%s: memory %d, with swap %d; want %d and %d", name, host.Memory, host.MemorySwap, ofTrial, c.want)
 		}

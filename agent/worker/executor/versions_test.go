@@ -52,7 +52,7 @@ func newStage(t *testing.T, labels map[string]string) *stage {
 		ownHost(c)
 		c.Content = func(_ context.Context, _ string, _ state.Kind, id string) ([]byte, form, error) {
 			entries := []tar.Header{dirEntry(".")}
-			for _, file := range strings.Fields(id) {
+			for file := range strings.FieldsSeq(id) {
 				name, content, _ := strings.Cut(file, "=")
 				entries = append(entries, fileEntry(name, content))
 				if name == "untracked" {

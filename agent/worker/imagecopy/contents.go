@@ -70,7 +70,7 @@ func digestOf(data []byte) string {
 
 // outlineOf follows the hashes from an image's ID, and ignores whatever they do not lead to.
 func outlineOf(id string, c contents) (*outline, error) {
-	w := outliner{outline: outline{id: id, documents: map[string][]byte{}}, sizes: c.Sizes, given: map[string][]byte{}}
+	w := outliner{id: id, documents: map[string][]byte{}, sizes: c.Sizes, given: map[string][]byte{}}
 	for _, data := range c.Documents {
 		w.given[digestOf(data)] = data
 	}

@@ -27,7 +27,7 @@ func (x *Exchange) Open(ctx context.Context, id, name string) (*snapshot.ImageRe
 	if err != nil {
 		return nil, err
 	}
-	r := &snapshot.ImageReader{Image: snapshot.Image{ID: id, Root: image.id}, Close: image.close}
+	r := &snapshot.ImageReader{ID: id, Root: image.id, Close: image.close}
 	for _, digest := range slices.Sorted(maps.Keys(image.documents)) {
 		r.Documents = append(r.Documents, image.documents[digest])
 	}

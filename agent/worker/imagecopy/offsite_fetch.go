@@ -241,5 +241,5 @@ func (x *Exchange) backedUp(name string) (offer, error) {
 	if id == "" {
 		return offer{}, errNotThere
 	}
-	return offer{Image: Image{ID: id, Local: true}, Fetched: true, Absent: true}, nil
+	return offer{ID: id, Local: true, Fetched: true, Absent: true}, nil
 }

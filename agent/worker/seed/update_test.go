@@ -33,7 +33,7 @@ const isDir = "/"
 // parse reads "a=text dir/ link=>a".
 func parse(text string) tree {
 	files := tree{}
-	for _, field := range strings.Fields(text) {
+	for field := range strings.FieldsSeq(text) {
 		name, content, _ := strings.Cut(field, "=")
 		if dir, found := strings.CutSuffix(name, "/"); found {
 			name, content = dir, isDir

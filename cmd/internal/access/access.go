@@ -292,12 +292,12 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			header := &userRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &userRow{Header: formatter.SubHeaderContext{
 				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Role": "ROLE", "Logs": "LOGS",
 				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES", "CreatedBy": "CREATED BY",
 				"Stacks": "STACKS", "Domains": "DOMAINS", "Constraints": "CONSTRAINTS", "Memory": "MEMORY",
 				"RemoveVolumes": "REMOVE VOLUMES", "Egress": "EGRESS", "Sleep": "SLEEP",
-			}}}
+			}}
 			table := userTable
 			if slices.ContainsFunc(all.Users, hasLimitColumns) {
 				table += "\t{{.Constraints}}\t{{.Memory}}\t{{.RemoveVolumes}}\t{{.Egress}}"

@@ -40,10 +40,10 @@ func logCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			rows, complete := readAudit(c.Context, p, node, nodes, min(tail, 1<<30))
-			header := &auditRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &auditRow{Header: formatter.SubHeaderContext{
 				"Time": "TIME", "Who": "WHO", "From": "FROM", "Via": "VIA", "Node": "NODE", "Action": "ACTION",
 				"Object": "OBJECT", "Result": "RESULT",
-			}}}
+			}}
 			if len(rows) > 0 || complete {
 				err = output.Table(list.Formatter(p, auditTable, ""), header, rows,
 					func(r auditRow) formatter.SubContext { return &r })

@@ -102,7 +102,7 @@ func arguments(ctx context.Context, p *command.Program, t *cursor) []candidate {
 		return nil
 	}
 	var all []candidate
-	for _, kind := range strings.Split(word, "|") {
+	for kind := range strings.SplitSeq(word, "|") {
 		kind, suffix, more := strings.Cut(kind, "=")
 		if kind == "NAME" && t.command.Name != "create" { // of a secret, a config or a webhook
 			kind = t.path[0]

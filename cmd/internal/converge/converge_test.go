@@ -18,7 +18,7 @@ import (
 func TestHopeless(t *testing.T) {
 	now := time.Now()
 	task := func(id string, state, desired swarm.TaskState, err string) swarm.Task {
-		return swarm.Task{ID: id, Slot: 1, DesiredState: desired, Meta: swarm.Meta{CreatedAt: now},
+		return swarm.Task{ID: id, Slot: 1, DesiredState: desired, CreatedAt: now,
 			Status: swarm.TaskStatus{State: state, Err: err}}
 	}
 	failed := func(id string) swarm.Task { return task(id, swarm.TaskStateFailed, swarm.TaskStateShutdown, "exit 1") }
@@ -73,7 +73,7 @@ func TestHopelessLate(t *testing.T) {
 				RestartPolicy: &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone},
 			}}},
 			tasks: []swarm.Task{{
-				ID: "a", Slot: 1, DesiredState: swarm.TaskStateShutdown, Meta: swarm.Meta{CreatedAt: began.Add(after)},
+				ID: "a", Slot: 1, DesiredState: swarm.TaskStateShutdown, CreatedAt: began.Add(after),
 				Status: swarm.TaskStatus{State: swarm.TaskStateFailed},
 			}},
 		})

@@ -29,8 +29,8 @@ func (y story) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.Spec.Name = "web"
 	s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
 	s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "web:2"}
-	task := swarm.Task{ID: "t", Slot: 1, DesiredState: swarm.TaskStateRunning}
-	task.CreatedAt = y.began
+	task := swarm.Task{ID: "t", Slot: 1, DesiredState: swarm.TaskStateRunning,
+		CreatedAt: y.began}
 	task.Status.State = swarm.TaskStateRunning
 	y.change(time.Since(y.began), &s, &task)
 

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/docker/docker/api/types/system"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent"
@@ -131,12 +130,12 @@ func TestDoctorEngine(t *testing.T) {
 		hybrid bool
 		want   string
 	}{
-		"fine": {agent.Engine{Info: system.Info{Driver: "overlay2", DefaultRuntime: "runc"}}, true,
+		"fine": {agent.Engine{Driver: "overlay2", DefaultRuntime: "runc"}, true,
 			""},
-		"Podman on one version": {agent.Engine{Podman: true, Info: system.Info{DefaultRuntime: "crun"}}, false, ""},
-		"Podman on both": {agent.Engine{Podman: true, Info: system.Info{DefaultRuntime: "crun"}}, true,
+		"Podman on one version": {agent.Engine{Podman: true, DefaultRuntime: "crun"}, false, ""},
+		"Podman on both": {agent.Engine{Podman: true, DefaultRuntime: "crun"}, true,
 			"install runc"},
-		"images without sharing": {agent.Engine{Info: system.Info{Driver: "vfs"}}, false, "--storage-driver"},
+		"images without sharing": {agent.Engine{Driver: "vfs"}, false, "--storage-driver"},
 	} {
 		fix := ""
 		for _, f := range engineLimits(c.engine, c.hybrid) {
@@ -146,8 +145,8 @@ func TestDoctorEngine(t *testing.T) {
 			t.Errorf("%s: %q", name, fix)
 		}
 	}
-	if got := describeEngine("A", agent.Engine{Info: system.Info{CgroupDriver: "none",
-		Driver: "vfs"}}); got != "Docker  at A, as root, no CPU or memory limits, images on vfs" {
+	if got := describeEngine("A", agent.Engine{CgroupDriver: "none",
+		Driver: "vfs"}); got != "Docker  at A, as root, no CPU or memory limits, images on vfs" {
 		t.Error(got)
 	}
 }

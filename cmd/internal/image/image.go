@@ -72,9 +72,7 @@ func listCommand(p *command.Program) *cli.Command {
 			}
 			format := cmp.Or(list.Format, formatter.TableFormatKey)
 			return formatter.ImageWrite(formatter.ImageContext{
-				Context: formatter.Context{
-					Output: p.Out, Format: formatter.NewImageFormat(format, list.Quiet, digests), Trunc: !list.NoTrunc,
-				},
+				Output: p.Out, Format: formatter.NewImageFormat(format, list.Quiet, digests), Trunc: !list.NoTrunc,
 				Digest: digests,
 			}, imageRows(images))
 		}),

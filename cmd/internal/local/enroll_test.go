@@ -3,8 +3,6 @@ package local
 import (
 	"strings"
 	"testing"
-
-	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 )
 
 // FuzzKills also checks logind's rules: an exclusion wins over the list of accounts, and that over the switch.
@@ -34,7 +32,7 @@ func TestEnrollRefusesFlags(t *testing.T) {
 		"--join one": "--join is not for", "--token-file -": "--token-file is not for", "--help": "help",
 		"--label a=b ssh://two": "name the machines first", "--data-path-port 70000": "write a port",
 	} {
-		e := enrolment{Request: enroll.Request{Up: strings.Fields(args + " --data-dir " + t.TempDir())}}
+		e := enrolment{Up: strings.Fields(args + " --data-dir " + t.TempDir())}
 		if err := e.parseUp(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", args, err, want)
 		}

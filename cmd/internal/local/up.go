@@ -42,7 +42,7 @@ type UpOptions struct {
 // NewUpOptions returns the defaults.
 func NewUpOptions() *UpOptions {
 	return &UpOptions{
-		Config:       config.Config{DataDir: command.DefaultDataDir(), Socket: command.DefaultSocket()},
+		DataDir: command.DefaultDataDir(), Socket: command.DefaultSocket(),
 		LabelList:    opts.NewListOpts(opts.ValidateLabel),
 		ResourceList: command.NewResourceList(),
 		LogLevel:     "info",

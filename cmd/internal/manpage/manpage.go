@@ -106,7 +106,7 @@ func manual(e Entry, usages map[string]string) string {
 	}
 	if e.About != "" {
 		b.WriteString(".SH DESCRIPTION\n.nf\n")
-		for _, l := range strings.Split(strings.TrimSpace(e.About), "\n") {
+		for l := range strings.SplitSeq(strings.TrimSpace(e.About), "\n") {
 			b.WriteString(line(l) + "\n")
 		}
 		b.WriteString(".fi\n")

@@ -217,7 +217,7 @@ func listCommand(p *command.Program) *cli.Command {
 			sort.Slice(networks, func(i, j int) bool {
 				return sortorder.NaturalLess(networks[i].Name, networks[j].Name)
 			})
-			header := &networkRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &networkRow{Header: formatter.SubHeaderContext{
 				"ID":        "NETWORK ID",
 				"Name":      formatter.NameHeader,
 				"Driver":    formatter.DriverHeader,
@@ -227,7 +227,7 @@ func listCommand(p *command.Program) *cli.Command {
 				"Internal":  "INTERNAL",
 				"Labels":    formatter.LabelsHeader,
 				"CreatedAt": formatter.CreatedAtHeader,
-			}}}
+			}}
 			return output.Table(list.Formatter(p, networkTable, "networksFormat"), header, networks,
 				func(n network.Summary) formatter.SubContext {
 					return &networkRow{n: n, trunc: !list.NoTrunc}

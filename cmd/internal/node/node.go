@@ -72,7 +72,7 @@ func printNodes(
 	sort.Slice(nodes, func(i, j int) bool {
 		return sortorder.NaturalLess(nodes[i].Description.Hostname, nodes[j].Description.Hostname)
 	})
-	header := &Row{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+	header := &Row{Header: formatter.SubHeaderContext{
 		"ID":            "ID",
 		"Self":          "",
 		"Hostname":      "HOSTNAME",
@@ -85,7 +85,7 @@ func printNodes(
 		"Problem":       "PROBLEM",
 		"Way":           "WAY",
 		"Addr":          "ADDRESS",
-	}}}
+	}}
 	table, setting, newest := nodeTable, "nodesFormat", NewestLevel(nodes)
 	if len(slices.CompactFunc(slices.Clone(nodes), sameName)) < len(nodes) {
 		table, setting = table+"\t{{.Addr}}", ""

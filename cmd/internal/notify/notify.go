@@ -86,10 +86,10 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			header := &webhookRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &webhookRow{Header: formatter.SubHeaderContext{
 				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Type": "TYPE", "Sends": "SENDS",
 				"Created": "CREATED", "Status": formatter.StatusHeader,
-			}}}
+			}}
 			return output.Table(list.Formatter(p, webhookTable, ""), header, all,
 				func(w api.Webhook) formatter.SubContext { return &webhookRow{w: w} })
 		}),

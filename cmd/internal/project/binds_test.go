@@ -17,7 +17,7 @@ import (
 func swarmWithPaths(p *compose.Project, lists ...string) *Swarm {
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}}
 	for i, list := range lists {
-		n := Node{NodeFindings: state.NodeFindings{Paths: map[string]state.PathInfo{}}}
+		n := Node{Paths: map[string]state.PathInfo{}}
 		n.Description.Hostname = fmt.Sprint("n", i+1)
 		n.Tasks = make([][]state.Obstacle, 2*len(p.Services))
 		for _, b := range p.Binds {

@@ -1,7 +1,6 @@
 package project
 
 import (
-	"archive/tar"
 	"errors"
 	"fmt"
 	"path"
@@ -272,6 +271,6 @@ func (t *tree) requireFile(name string) {
 	if i := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == name }); i >= 0 {
 		t.markMounted(&t.entries[i])
 	} else {
-		t.addEmptyFile(entry{Header: tar.Header{Name: name, Mode: 0o644}})
+		t.addEmptyFile(entry{Name: name, Mode: 0o644})
 	}
 }

@@ -61,7 +61,7 @@ func (s *succession) needsAnotherRound(c projectfiles.Changes) bool {
 
 // keepSecret has the stack use a version of a seed that the swarm has.
 func (a *adapter) keepSecret(s *succession, name string) {
-	spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}}
+	spec := swarm.SecretSpec{Name: name}
 	a.Secrets = append(a.Secrets, compose.Secret{Key: s.place.root, External: true, Spec: spec})
 	useSeed(s.uses, name)
 }

@@ -147,7 +147,7 @@ type position struct {
 }
 
 func (t *tree) add(at position, info fs.FileInfo) (err error) {
-	e := entry{Header: tar.Header{Name: at.name, Mode: t.mode(info.Mode())}}
+	e := entry{Name: at.name, Mode: t.mode(info.Mode())}
 	if t.isSeed() {
 		marks := t.origins.of(at, info.Mode())
 		if t.origins.leavesOut(at, info.Mode(), marks.Origin) {
@@ -343,7 +343,7 @@ func (t *tree) require(name string) {
 	case i >= 0 && t.entries[i].Typeflag == tar.TypeDir:
 		t.markMounted(&t.entries[i])
 	case i < 0 && (name == "." || parentIsDir):
-		t.entries = append(t.entries, entry{Header: tar.Header{Typeflag: tar.TypeDir, Name: name, Mode: 0o755}})
+		t.entries = append(t.entries, entry{Typeflag: tar.TypeDir, Name: name, Mode: 0o755})
 	}
 }
 

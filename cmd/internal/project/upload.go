@@ -35,7 +35,7 @@ const maxImageName = 200
 // addSecret adds a secret with the files of a path to the stack.
 func (a *adapter) addSecret(name, path string, data []byte) {
 	labels := map[string]string{compose.LabelStack: a.Name, state.LabelProjectPath: path}
-	spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: name, Labels: labels}, Data: data}
+	spec := swarm.SecretSpec{Name: name, Labels: labels, Data: data}
 	a.Secrets = append(a.Secrets, compose.Secret{Key: path, Spec: spec})
 }
 

@@ -89,7 +89,7 @@ func TestWaysOutForAllKinds(t *testing.T) {
 func (s *site) resolve(ours, theirs, way string) {
 	const bystanders = "a=a b/x=b "
 	checkout, volume := writeCheckout(s.T, bystanders+ours), writeCheckout(s.T, bystanders+theirs)
-	use := volumeUse{Mount: mount.Mount{Target: volume, VolumeOptions: &mount.VolumeOptions{}}, service: "s_a"}
+	use := volumeUse{Target: volume, VolumeOptions: &mount.VolumeOptions{}, service: "s_a"}
 	next := &succession{source: checkout, uses: []volumeUse{use}}
 	next.have.Changed = s.entriesIn(volume)
 

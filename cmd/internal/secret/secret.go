@@ -71,9 +71,8 @@ func createCommand(p *command.Program, k *Kind) *cli.Command {
 			if err := command.ExactArgs(c, want); err != nil {
 				return err
 			}
-			spec := swarm.SecretSpec{Annotations: swarm.Annotations{
-				Name: c.Args().First(), Labels: opts.ConvertKVStringsToMap(labels.GetSlice()),
-			}}
+			spec := swarm.SecretSpec{
+				Name: c.Args().First(), Labels: opts.ConvertKVStringsToMap(labels.GetSlice())}
 			if templates != "" {
 				spec.Templating = &swarm.Driver{Name: templates}
 			}
@@ -132,10 +131,10 @@ func listCommand(p *command.Program, k *Kind) *cli.Command {
 				return err
 			}
 			sort.Slice(all, func(i, j int) bool { return sortorder.NaturalLess(all[i].Spec.Name, all[j].Spec.Name) })
-			header := &contentRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &contentRow{Header: formatter.SubHeaderContext{
 				"ID": "ID", "Name": formatter.NameHeader, "Driver": formatter.DriverHeader, "CreatedAt": "CREATED",
 				"UpdatedAt": "UPDATED", "Labels": formatter.LabelsHeader,
-			}}}
+			}}
 			return output.Table(list.Formatter(p, k.table, k.Name+"Format"), header, all,
 				func(o swarm.Secret) formatter.SubContext {
 					return &contentRow{o: o}

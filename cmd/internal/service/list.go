@@ -61,10 +61,10 @@ func Print(
 	sort.Slice(services, func(i, j int) bool {
 		return sortorder.NaturalLess(services[i].Spec.Name, services[j].Spec.Name)
 	})
-	header := &Row{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+	header := &Row{Header: formatter.SubHeaderContext{
 		"ID": "ID", "Name": formatter.NameHeader, "Mode": "MODE", "Replicas": "REPLICAS",
 		"Image": formatter.ImageHeader, "Ports": formatter.PortsHeader, "LastRun": "LAST RUN", "NextRun": "NEXT RUN",
-	}}}
+	}}
 	format := list.Formatter(p, table, "servicesFormat")
 	var tasks []swarm.Task
 	if list.Format == "" && string(format.Format) == table { // programs get the spec's image

@@ -27,7 +27,7 @@ import (
 // SearchLogsCommand is `logs`, which searches the logs that the nodes keep. `service logs` is Docker's, and reads those
 // of the tasks in the history.
 func SearchLogsCommand(p *command.Program) *cli.Command {
-	o := &searchOptions{logsOptions: logsOptions{oneStream: true}}
+	o := &searchOptions{oneStream: true}
 	return &cli.Command{
 		Name: "logs", Usage: "Show or search the logs of a stack, service or task", ArgsUsage: "STACK|SERVICE|TASK",
 		Description: "The nodes keep the logs of ended tasks and removed services, by default for 30 days. All lines " +

@@ -49,10 +49,9 @@ func runTool(
 		return err
 	}
 
-	spec := api.OneOffSpec{Beside: task.ID, TTY: o.Tty, Hook: state.Hook{
+	spec := api.OneOffSpec{Beside: task.ID, TTY: o.Tty,
 		Image: tool.TaskTemplate.ContainerSpec.Image, Entrypoint: words,
-		User: o.user, WorkingDir: o.workdir, Environment: o.Env.GetSlice(),
-	}}
+		User: o.user, WorkingDir: o.workdir, Environment: o.Env.GetSlice()}
 	s.UpdateStatus = nil // the tool does not depend on the service's image
 	began := time.Now()
 	err = runOneOff(ctx, p, node, s, spec, o)

@@ -198,7 +198,7 @@ func PrintTasks(
 	if out.Format.IsTable() {
 		indentPredecessors(rows)
 	}
-	header := &taskRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+	header := &taskRow{Header: formatter.SubHeaderContext{
 		"ID":           "ID",
 		"Name":         formatter.NameHeader,
 		"Image":        formatter.ImageHeader,
@@ -207,7 +207,7 @@ func PrintTasks(
 		"CurrentState": "CURRENT STATE",
 		"Error":        formatter.ErrorHeader,
 		"Ports":        formatter.PortsHeader,
-	}}}
+	}}
 	return output.Table(out, header, rows, func(r taskRow) formatter.SubContext { return &r })
 }
 

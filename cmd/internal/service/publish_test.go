@@ -88,8 +88,8 @@ func TestPublishRelabels(t *testing.T) {
 			t.Fatal(err)
 		}
 		spec := swarm.ServiceSpec{
-			Annotations: swarm.Annotations{Labels: map[string]string{label: tt.old,
-				"meshswarm.publish.80/tcp": "127.0.0.1"}},
+			Labels: map[string]string{label: tt.old,
+				"meshswarm.publish.80/tcp": "127.0.0.1"},
 			EndpointSpec: &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 5432, TargetPort: 5432}}},
 		}
 		o.updateLabels(&spec)

@@ -82,7 +82,7 @@ func (profileP) Create(_ context.Context, _ *client.Client, name string, _ bool)
 	if name != "p" {
 		return nil, ErrNoProject
 	}
-	return &Temporary{Service: swarm.Service{ID: "temporary"}}, nil
+	return &Temporary{ID: "temporary"}, nil
 }
 
 func TestNamesWinOverIDPrefixes(t *testing.T) {

@@ -69,7 +69,7 @@ func (o *serviceOptions) spec(ctx context.Context, finder nameFinder,
 	}
 	capAdd, capDrop := opts.EffectiveCapAddCapDrop(o.capAdd.GetSlice(), o.capDrop.GetSlice())
 	spec := swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: o.name, Labels: opts.ConvertKVStringsToMap(o.labels.GetSlice())},
+		Name: o.name, Labels: opts.ConvertKVStringsToMap(o.labels.GetSlice()),
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: &swarm.ContainerSpec{
 				Image:           o.image,

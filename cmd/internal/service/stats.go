@@ -58,10 +58,10 @@ func statsCommand(p *command.Program) *cli.Command {
 					fmt.Fprint(output.Unfiltered(p.Out), "\033[H\033[2J")
 				}
 				list := command.ListFlags{Format: format}
-				header := &statsRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+				header := &statsRow{Header: formatter.SubHeaderContext{
 					"Name": "TASK", "ID": "TASK ID", "CPUPerc": "CPU %", "MemUsage": "MEM USAGE / LIMIT",
 					"MemPerc": "MEM %", "BlockIO": "BLOCK I/O", "PIDs": "PIDS",
-				}}}
+				}}
 				err = output.Table(list.Formatter(p, statsTable, ""), header, rows,
 					func(r *statsRow) formatter.SubContext { return r })
 				if err != nil || !live {

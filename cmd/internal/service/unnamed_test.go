@@ -19,7 +19,7 @@ func TestNewDatabaseKeepsUnnamedVolumes(t *testing.T) {
 		"declined":    {"postgres:18", map[string]string{state.LabelKeepUnnamed: "false"}, false},
 		"any other":   {"nginx", nil, false},
 	} {
-		spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: c.labels}}
+		spec := swarm.ServiceSpec{Labels: c.labels}
 		spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: c.image}
 
 		keepUnnamed(&spec)

@@ -24,7 +24,7 @@ func TestCheckoutThatLostItsContext(t *testing.T) {
 		{what: "--no-build without the context", origin: "laptop", context: "ap", noBuild: true},
 		{what: "it no longer builds", origin: "laptop", context: "ap"},
 	} {
-		o := Options{origin: step.origin, noBuild: step.noBuild, notebook: notebook{known: record}}
+		o := Options{origin: step.origin, noBuild: step.noBuild, known: record}
 		m := &imageManager{inSwarm: "b", origin: "built"}
 		plan, err := m.planImages(t, "web: {build: "+step.context+"}", o)
 		if (err != nil) != step.isRefused || (step.isRefused && !strings.Contains(fmt.Sprint(err), "--no-build")) {

@@ -87,7 +87,7 @@ func TestSameBuildKeepsName(t *testing.T) {
 	spec := func(image string) swarm.ServiceSpec {
 		task := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: image}, Placement: &swarm.Placement{}}
 		return swarm.ServiceSpec{
-			Annotations:  swarm.Annotations{Labels: map[string]string{compose.LabelImage: "shop:1"}},
+			Labels:       map[string]string{compose.LabelImage: "shop:1"},
 			TaskTemplate: task,
 		}
 	}

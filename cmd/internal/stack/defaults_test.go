@@ -71,7 +71,7 @@ func TestEveryDeployProtectsData(t *testing.T) {
 		return api.Stats{Volumes: []state.ServiceVolume{{Name: "s_data", Nodes: nodes}}}
 	}
 	dropped := api.Stats{Paths: []state.NodePath{
-		{DataPath: state.DataPath{Kind: state.PathDropped, Path: "/html", Service: "s_a"}},
+		{Kind: state.PathDropped, Path: "/html", Service: "s_a"},
 	}}
 	changedJob := strings.Replace(job, "a:1", "a:2", 1)
 	for name, c := range map[string]struct {

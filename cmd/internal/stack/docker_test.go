@@ -112,7 +112,7 @@ func corpusArgs(t *testing.T, file string) (args []string, other string) {
 		if key == "docker" {
 			other = strings.TrimSpace(value)
 		}
-		for _, word := range strings.Fields(value) {
+		for word := range strings.FieldsSeq(value) {
 			switch key {
 			case "files":
 				args = append(args, "-c", filepath.Join(filepath.Dir(file), word))

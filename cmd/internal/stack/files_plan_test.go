@@ -7,19 +7,17 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
-	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
 func TestFileLines(t *testing.T) {
 	changes := []project.FileChanges{
-		{Changes: projectfiles.Changes{
+		{
 			Added:     []string{"./a", "./b", "./c", "./d", "./e", "./f", "./g"},
 			Replaced:  []string{"./index.html"},
 			Held:      []string{"./uploads/mine"},
 			Conflicts: []string{"./settings"},
-			Leftovers: []string{"./old"},
-		}},
-		{Changes: projectfiles.Changes{Removed: []string{"./conf/old\nrule"}}},
+			Leftovers: []string{"./old"}},
+		{Removed: []string{"./conf/old\nrule"}},
 		{Path: "./certs", Unknown: true},
 	}
 	want := []string{

@@ -66,10 +66,10 @@ func historyCommand(p *command.Program) *cli.Command {
 				row.gone = append(have.goneContents(d), gone(d)...)
 				rows = append(rows, row)
 			}
-			return output.Table(list.Formatter(p, historyTable, ""), &deployRow{HeaderContext: formatter.HeaderContext{
+			return output.Table(list.Formatter(p, historyTable, ""), &deployRow{
 				Header: formatter.SubHeaderContext{"Number": "DEPLOY", "Time": "TIME", "User": "USER",
 					"Outcome": "OUTCOME", "Images": "IMAGES", "Notes": "NOTES", "Changes": "CHANGES"},
-			}}, rows, func(r deployRow) formatter.SubContext { return &r })
+			}, rows, func(r deployRow) formatter.SubContext { return &r })
 		}),
 	}
 }

@@ -51,7 +51,7 @@ func TestRotatedContentStays(t *testing.T) {
 			var notes strings.Builder
 			plan.p.Err = &notes
 
-			want := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "c"}, Data: []byte("leaked")}
+			want := swarm.SecretSpec{Name: "c", Data: []byte("leaked")}
 			got := fmt.Sprint(plan.planContent(t.Context(), &stackConfigs, false, want))
 			for _, step := range plan.steps {
 				got = step.do + " " + step.name + " " + plan.ids["config "+plan.current["config c"]]

@@ -52,7 +52,7 @@ func TestNoteAppearsWhenItsCauseIsNew(t *testing.T) {
 
 func TestInterruptionsAreAnnounced(t *testing.T) {
 	const site = "x-web: 'a.test:80'"
-	kept := state.NodePath{DataPath: state.DataPath{Kind: state.PathKept, Path: "/db", Service: "s_a"}}
+	kept := state.NodePath{Kind: state.PathKept, Path: "/db", Service: "s_a"}
 	for name, c := range map[string]struct {
 		keys  string
 		paths []state.NodePath

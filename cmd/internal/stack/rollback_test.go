@@ -20,7 +20,7 @@ func TestRollbackKeepsAnImageWithItsVolume(t *testing.T) {
 			source, target, _ := strings.Cut(volume, ":")
 			c.Mounts = append(c.Mounts, mount.Mount{Type: mount.TypeVolume, Source: source, Target: target})
 		}
-		return swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "s", Labels: map[string]string{}},
+		return swarm.ServiceSpec{Name: "s", Labels: map[string]string{},
 			TaskTemplate: swarm.TaskSpec{ContainerSpec: c}}
 	}
 	for name, tc := range map[string]struct {

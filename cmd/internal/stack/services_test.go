@@ -20,7 +20,7 @@ func TestDeployResumes(t *testing.T) {
 		swarm.UpdateStateCompleted:      "keep: ",
 	} {
 		spec := swarm.ServiceSpec{
-			Annotations:  swarm.Annotations{Name: "web"},
+			Name:         "web",
 			TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "web:1"}},
 		}
 		stack := &compose.Stack{Services: []compose.Service{{Spec: spec}}}

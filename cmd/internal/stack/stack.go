@@ -85,11 +85,10 @@ func listCommand(p *command.Program) *cli.Command {
 			if maySleep {
 				table += "\t{{.Woken}}"
 			}
-			return output.Table(list.Formatter(p, table, ""), &stackRow{HeaderContext: formatter.HeaderContext{
+			return output.Table(list.Formatter(p, table, ""), &stackRow{
 				Header: formatter.SubHeaderContext{
 					"Name": formatter.NameHeader, "Services": "SERVICES", "State": "STATE", "Woken": "LAST WOKEN",
-				},
-			}}, rows, func(r stackRow) formatter.SubContext { return &r })
+				}}, rows, func(r stackRow) formatter.SubContext { return &r })
 		}),
 	}
 }

@@ -75,7 +75,7 @@ without-1, without-2 | every 1h | the last 34m
 func TestCostAfterRestore(t *testing.T) {
 	now := time.Date(2027, 1, 4, 12, 34, 0, 0, time.UTC)
 	restored, before := now.Add(-time.Minute), now.Add(-9*time.Minute)
-	manager := swarm.Node{Meta: swarm.Meta{CreatedAt: restored}, Spec: swarm.NodeSpec{Role: swarm.NodeRoleManager}}
+	manager := swarm.Node{CreatedAt: restored, Spec: swarm.NodeSpec{Role: swarm.NodeRoleManager}}
 	const rest = " than this restored swarm knows of"
 	for name, c := range map[string]struct {
 		taken, wal, restored time.Time

@@ -60,11 +60,11 @@ func dfCommand(p *command.Program) *cli.Command {
 }
 
 func printUsage(format formatter.Context, nodes []answer[api.DiskUsage]) error {
-	header := &usageRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+	header := &usageRow{Header: formatter.SubHeaderContext{
 		"Node": "NODE", "Images": "IMAGES", "Containers": "CONTAINERS", "BuildCache": "BUILD CACHE",
 		"Volumes": "VOLUMES", "Snapshots": "SNAPSHOTS", "Logs": "LOGS", "Raft": "RAFT", "Other": "OTHER",
 		"Free": "FREE", "Reclaimable": "RECLAIMABLE",
-	}}}
+	}}
 	return output.Table(format, header, nodes, func(a answer[api.DiskUsage]) formatter.SubContext {
 		return &usageRow{node: a.name, u: a.value}
 	})

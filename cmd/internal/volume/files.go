@@ -60,10 +60,10 @@ func filesCommand(p *command.Program) *cli.Command {
 			if list.Quiet && (list.Format == "" || list.Format == formatter.TableFormatKey) {
 				list.Format = "{{.Path}}"
 			}
-			header := &fileRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &fileRow{Header: formatter.SubHeaderContext{
 				"Type": "TYPE", "Mode": "MODE", "Owner": "OWNER", "Size": "SIZE", "Modified": "MODIFIED",
 				"Path": "PATH", "Link": "LINK",
-			}}}
+			}}
 			return output.Table(list.Formatter(p, fileTable, ""), header, files,
 				func(e snapshot.Entry) formatter.SubContext { return &fileRow{e: e} })
 		},

@@ -36,8 +36,8 @@ func TestLatest(t *testing.T) {
 	// reach has the minute that the WAL of each node reaches.
 	taken := func(id string, epoch uint64, at int, reach map[string]int) api.Snapshot {
 		s := api.Snapshot{
-			Header: snapshot.Header{ID: id, Epoch: epoch, Time: minute(at)},
-			Nodes:  []string{"a", "b"}, Reach: map[string]snapshot.WALPoint{},
+			ID: id, Epoch: epoch, Time: minute(at),
+			Nodes: []string{"a", "b"}, Reach: map[string]snapshot.WALPoint{},
 		}
 		for node, n := range reach {
 			s.Reach[node] = snapshot.WALPoint{Index: int64(n), Time: minute(n)}
@@ -114,7 +114,7 @@ func TestPrintSpans(t *testing.T) {
 func TestChoicesIncludeWAL(t *testing.T) {
 	at := func(minute int) time.Time { return time.Date(2026, 5, 1, 12, minute, 0, 0, time.Local) }
 	taken := func(id, set string, minute int) api.Snapshot {
-		return api.Snapshot{Header: snapshot.Header{ID: id, Set: set, Time: at(minute)}, Nodes: []string{"a"}}
+		return api.Snapshot{ID: id, Set: set, Time: at(minute), Nodes: []string{"a"}}
 	}
 	c := catalog{snapshots: []api.Snapshot{taken("new", "2", 30), taken("old", "1", 5), taken("older", "1", 1)}}
 	c.snapshots[1].Reach = map[string]snapshot.WALPoint{"a": {Index: 9, Time: at(20)}}

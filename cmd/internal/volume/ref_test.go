@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -39,7 +38,7 @@ func TestSnapshotsOfNode(t *testing.T) {
 	// Set one has gone from a to b, and two from b to c.
 	for _, s := range []string{"1 one b", "2 one a", "3 two c", "4 two b"} {
 		f := strings.Fields(s)
-		all = append(all, api.Snapshot{Header: snapshot.Header{ID: f[0], Set: f[1], Node: f[2]}})
+		all = append(all, api.Snapshot{ID: f[0], Set: f[1], Node: f[2]})
 	}
 
 	for node, want := range map[string]string{"a": "12", "b": "12", "c": "34", "d": ""} {

@@ -16,7 +16,7 @@ func TestWithoutSnapshots(t *testing.T) {
 	nodes := []swarm.Node{{ID: "up", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}}
 	backedUp := state.CopyPolicy{OffSite: state.SwarmStore}
 	directory := func(service, at string) state.NodePath {
-		return state.NodePath{DataPath: state.DataPath{Kind: state.PathDirectory, Path: at, Service: service}}
+		return state.NodePath{Kind: state.PathDirectory, Path: at, Service: service}
 	}
 
 	stats := api.Stats{
@@ -31,7 +31,7 @@ func TestWithoutSnapshots(t *testing.T) {
 			{Name: "fine", Service: "d", Nodes: []string{"up"}, Waits: true},
 		},
 		Paths:       []state.NodePath{directory("e", "/srv/app/data"), directory("f", "/srv/other")},
-		LostVolumes: []state.LostVolume{{Volume: state.Volume{Name: "removed", Service: "g"}}},
+		LostVolumes: []state.LostVolume{{Name: "removed", Service: "g"}},
 	}
 
 	want := map[string]string{"b": "lost", "f": "/srv/other", "g": "removed"}

@@ -46,7 +46,7 @@ func TestNextNodeContinues(t *testing.T) {
 	p := &command.Program{}
 	p.Out, p.Err = io.Discard, &messages
 	from := &chosen{
-		Snapshot: api.Snapshot{Nodes: []string{"bad", "good"}}, catalog: &catalog{swarm: manager}, volume: "v",
+		Nodes: []string{"bad", "good"}, catalog: &catalog{swarm: manager}, volume: "v",
 	}
 	if err := from.send(t.Context(), p, true, "v", snapshot.NewEncoder(&got)); err != nil ||
 		!bytes.Equal(got.Bytes(), whole.Bytes()) || !strings.Contains(messages.String(), "WARNING: a damaged block") {

@@ -344,11 +344,11 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 			if all.store == nil {
 				names = nodeNames(c.Context, all.swarm.Node)
 			}
-			header := &snapshotRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &snapshotRow{Header: formatter.SubHeaderContext{
 				"ID": "ID", "Taken": "TAKEN", "Age": "AGE", "Volumes": "VOLUMES", "Services": "SERVICES",
 				"Size": "SIZE", "Files": "FILES", "Holder": "HOLDER", "Where": "WHERE", "Reason": "REASON",
 				"WAL": "WAL UNTIL", "Span": "SPAN",
-			}}}
+			}}
 			table := snapshotTable
 			if slices.ContainsFunc(all.snapshots, func(s api.Snapshot) bool { return len(s.Reach) > 0 }) {
 				table += "\t{{.WAL}}"

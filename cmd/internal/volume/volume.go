@@ -110,7 +110,7 @@ func listCommand(p *command.Program) *cli.Command {
 				}
 				return nil
 			}
-			header := &volumeRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &volumeRow{Header: formatter.SubHeaderContext{
 				"Name":         "VOLUME NAME",
 				"Driver":       formatter.DriverHeader,
 				"Scope":        formatter.ScopeHeader,
@@ -126,7 +126,7 @@ func listCommand(p *command.Program) *cli.Command {
 				"Group":        "GROUP",
 				"Availability": "AVAILABILITY",
 				"Status":       "STATUS",
-			}}}
+			}}
 			return output.Table(list.Formatter(p, table, setting), header, got.Volumes,
 				func(v api.SwarmVolume) formatter.SubContext { return &volumeRow{v: v, names: names} })
 		}),

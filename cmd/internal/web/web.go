@@ -77,11 +77,11 @@ func listCommand(p *command.Program) *cli.Command {
 				all = slices.DeleteFunc(all, func(s api.Site) bool { return s.ForTasks })
 			}
 
-			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &siteRow{Header: formatter.SubHeaderContext{
 				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",
 				"Certificate": "CERTIFICATE", "Expires": "EXPIRES", "State": "STATE", "Problem": "PROBLEM",
 				"Addresses": "ADDRESSES", "MaxBody": "MAX BODY", "Rate": "RATE", "Guards": "GUARDS",
-			}}}
+			}}
 			table := siteTable
 			if slices.ContainsFunc(all, func(s api.Site) bool { return s.Addresses != nil }) {
 				table = strings.Replace(table, "{{.Problem}}", "{{.Addresses}}\t{{.Problem}}", 1)

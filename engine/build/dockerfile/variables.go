@@ -160,7 +160,8 @@ func (p *planner) argument(arg instructions.KeyValuePairOptional, env variables)
 
 // declare applies an ARG of a stage, and returns its entry in the history.
 func (w *stagePlanner) declare(c *instructions.ArgCommand) (string, error) {
-	history := "ARG"
+	var history strings.Builder
+	history.WriteString("ARG")
 	for _, arg := range c.Args {
 		value, set, err := w.argument(arg, w.s.env)
 		if err != nil {
@@ -169,13 +170,13 @@ func (w *stagePlanner) declare(c *instructions.ArgCommand) (string, error) {
 		if !slices.Contains(w.s.args, arg.Key) {
 			w.s.args = append(w.s.args, arg.Key)
 		}
-		history += " " + arg.Key
+		history.WriteString(" " + arg.Key)
 		if set {
 			w.s.env = w.s.env.with(arg.Key, value)
-			history += "=" + value
+			history.WriteString("=" + value)
 		}
 	}
-	return history, nil
+	return history.String(), nil
 }
 
 // proxies returns the build arguments that commands get without an ARG, in both spellings.

@@ -91,7 +91,7 @@ func countEntries(dir lisafs.ClientFD) int {
 func TestClosedModes(t *testing.T) {
 	for _, readOnly := range []bool{false, true} {
 		dir := tempDir(t)
-		record := owners.Record{Owner: owners.Owner{UID: 9}}.Encode(0o600)
+		record := owners.Record{UID: 9}.Encode(0o600)
 		check(errors.Join(os.MkdirAll(dir+"/closed/moved", 0o700), os.Mkdir(dir+"/listed", 0o500),
 			os.WriteFile(dir+"/closed/f", []byte("data"), 0o600), os.WriteFile(dir+"/key", nil, 0o400),
 			unix.Setxattr(dir+"/closed/f", owners.Attribute, record, 0),

@@ -227,7 +227,7 @@ func TestWatchForgets(t *testing.T) {
 	}
 	w.mu.Unlock()
 	eventually(t, func() error {
-		if w.describe(&sandbox.TCPSocket{Socket: sandbox.Socket{Remote: netip.AddrPortFrom(peer4, 1)}}) {
+		if w.describe(&sandbox.TCPSocket{Remote: netip.AddrPortFrom(peer4, 1)}) {
 			return fmt.Errorf("a connection that has ended is still watched")
 		}
 		return nil

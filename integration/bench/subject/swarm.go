@@ -153,7 +153,7 @@ func (s *Swarm) Run(ctx context.Context, name, node string, ports map[uint32]uin
 	inHostMode ...uint32) (Task, error) {
 	grace, one := time.Duration(0), uint64(1)
 	spec := swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: name},
+		Name: name,
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: &swarm.ContainerSpec{Image: ImageName, StopGracePeriod: &grace},
 			Networks:      []swarm.NetworkAttachmentConfig{{Target: network}},

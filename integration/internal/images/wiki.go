@@ -10,15 +10,16 @@ import (
 func makeWiki(ctx context.Context, b *Builder, tarPath string) error {
 	programs := strings.Fields(`/usr/sbin/nginx /usr/sbin/php-fpm* /usr/bin/php[0-9]* /usr/sbin/mariadbd
 		/usr/bin/mariadb /usr/bin/my_print_defaults /usr/bin/resolveip /usr/lib/php/*/opcache.so`)
-	phpINI := "zend_extension=opcache\n"
-	for _, name := range strings.Fields("mysqlnd mysqli ctype dom fileinfo iconv intl mbstring xml") {
+	var phpINI strings.Builder
+	phpINI.WriteString("zend_extension=opcache\n")
+	for name := range strings.FieldsSeq("mysqlnd mysqli ctype dom fileinfo iconv intl mbstring xml") {
 		programs = append(programs, "/usr/lib/php/*/"+name+".so")
-		phpINI += "extension=" + name + "\n"
+		phpINI.WriteString("extension=" + name + "\n")
 	}
 
 	keep := strings.Fields(`/usr/bin/mariadb-install-db /usr/share/m*/*.sql /usr/share/m*/english
 		/usr/share/zoneinfo/UTC /etc/nginx/fastcgi.conf`)
-	for _, path := range strings.Fields(`[a-z]*.php composer.json includes maintenance resources vendor skins/Vector
+	for path := range strings.FieldsSeq(`[a-z]*.php composer.json includes maintenance resources vendor skins/Vector
 		languages/data languages/messages languages/i18n/en.json languages/i18n/*/en.json`) {
 		keep = append(keep, "/usr/share/mediawiki/"+path)
 	}
@@ -30,7 +31,7 @@ func makeWiki(ctx context.Context, b *Builder, tarPath string) error {
 		programs: programs,
 		keep:     keep,
 		add: map[string]string{
-			"/etc/php.ini":          phpINI,
+			"/etc/php.ini":          phpINI.String(),
 			"/etc/php-fpm.conf":     wikiPool,
 			"/etc/nginx/nginx.conf": wikiServer,
 			"/mediawiki":            mediaWikiScript,

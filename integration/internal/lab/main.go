@@ -166,7 +166,7 @@ func prepareNetwork() error {
 	if err != nil {
 		return err
 	}
-	eth0 := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, PeerName: "wire"}
+	eth0 := &netlink.Veth{Name: "eth0", PeerName: "wire"}
 	if err := netlink.LinkAdd(eth0); err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func Check(t testing.TB, list string, today map[string]string, kept func(was, no
 			t.Fatal(err)
 		}
 		version := filepath.Base(filepath.Dir(file))
-		for _, line := range strings.Split(strings.TrimSpace(string(text)), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
 			name, was, _ := strings.Cut(line, "\t")
 			now, there := today[name]
 			switch {

@@ -100,10 +100,9 @@ func network(n *state.Network) state.AssignedNetwork {
 
 // newService leaves out the ports of a service that is being removed; its names stay while its tasks stop.
 func newService(s *state.Service) service {
-	out := service{networks: map[string]bool{}, AssignedService: state.AssignedService{
+	out := service{networks: map[string]bool{},
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[state.LabelStack], Removed: s.PendingDelete,
-		VIPs: map[string][]netip.Addr{}, Aliases: map[string][]string{}, PublishAt: map[string][]netip.Addr{},
-	}}
+		VIPs: map[string][]netip.Addr{}, Aliases: map[string][]string{}, PublishAt: map[string][]netip.Addr{}}
 	if !s.PendingDelete {
 		out.Ports = s.Endpoint.Ports
 	}
@@ -137,11 +136,10 @@ func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 	if n == nil || down(n) || !mayRun {
 		return endpoint{}, false
 	}
-	e := endpoint{Endpoint: state.Endpoint{
+	e := endpoint{
 		TaskID: t.ID, ServiceID: t.ServiceID, NodeID: t.NodeID, Slot: t.Slot, Name: t.Name(),
 		State: state.EndpointServing,
-		Addrs: map[string][]netip.Addr{}, Aliases: map[string][]string{},
-	}}
+		Addrs: map[string][]netip.Addr{}, Aliases: map[string][]string{}}
 	removed := !t.Single() && (s == nil || s.PendingDelete)
 	switch {
 	case t.Status.State != swarm.TaskStateRunning:

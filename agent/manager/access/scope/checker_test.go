@@ -105,7 +105,7 @@ func testSwarm(t *testing.T, more ...state.Object) state.View {
 func engines() (all []api.SwarmVolume) {
 	add := func(name, stack string, options map[string]string) {
 		v := volume.Volume{Name: name, Driver: "local", Labels: named("", stack).Labels, Options: options}
-		all = append(all, api.SwarmVolume{EngineVolume: state.EngineVolume{Volume: v}})
+		all = append(all, api.SwarmVolume{Volume: v})
 	}
 	add("shop_old_data", "shop_old", nil)
 	add("shop_old_db.1.unnamed-abcdefgh", "shop_old", nil)

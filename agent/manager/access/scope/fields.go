@@ -80,7 +80,7 @@ var adminFields = map[string]string{
 
 var allowedFields = sync.OnceValue(func() map[string]bool {
 	all := map[string]bool{}
-	for _, path := range strings.Fields(freeFields + checkedFields) {
+	for path := range strings.FieldsSeq(freeFields + checkedFields) {
 		all[path] = true
 	}
 	return all

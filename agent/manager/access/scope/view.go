@@ -157,7 +157,7 @@ func (s *selection) ownsSet(set *state.VolumeSet) bool {
 // node returns a node as the deployer sees it. It copies fields one by one, so that a new field stays hidden.
 func (s *selection) node(n *state.Node) *state.Node {
 	out := &state.Node{
-		ID: n.ID, Header: state.Header{Meta: n.Meta}, Spec: n.Spec, Role: n.Role, Description: n.Description,
+		ID: n.ID, Meta: n.Meta, Spec: n.Spec, Role: n.Role, Description: n.Description,
 		Status: n.Status, Down: n.Down, Downs: n.Downs, Leaving: n.Leaving, ControlAddr: n.ControlAddr,
 		Mesh: state.MeshIdentity{Endpoint: n.Mesh.Endpoint}, MinPort: n.MinPort, Unreached: n.Unreached, Disk: n.Disk,
 
@@ -192,7 +192,7 @@ func (s *selection) node(n *state.Node) *state.Node {
 func (s *selection) cluster() *state.Cluster {
 	c := s.v.Cluster()
 	out := &state.Cluster{
-		ID: c.ID, Header: state.Header{Meta: c.Meta}, Level: c.Level, Records: onlyKeys(c.Records, s.hosts),
+		ID: c.ID, Meta: c.Meta, Level: c.Level, Records: onlyKeys(c.Records, s.hosts),
 		DefaultAddrPool: c.DefaultAddrPool, SubnetSize: c.SubnetSize, MeshSubnet: c.MeshSubnet,
 		LostVolumes: only(c.LostVolumes, func(l state.LostVolume) bool { return s.services[l.Service] }),
 		Owners:      only(c.Owners, func(o state.Owner) bool { return s.scope.HasStack(o.Stack) }),

@@ -69,12 +69,14 @@ func mountPrivilege(m mount.Mount, s *swarm.ServiceSpec, what string) use {
 	bind, volume := pointer.Value(m.BindOptions), pointer.Value(m.VolumeOptions)
 	bind.CreateMountpoint = false // it depends on the machine that deploys
 	driver := pointer.Value(volume.DriverConfig)
-	inputs := m.Source + m.Target
+	var inputs strings.Builder
+	inputs.WriteString(m.Source + m.Target)
 	for _, value := range driver.Options {
-		inputs += value
+		inputs.WriteString(value)
 	}
 	return privilege(volumesKey, m.Target, what,
-		[]any{m.Source, m.Target, m.ReadOnly, bind, volume.Subpath, driver, projectUse(m), templateInputs(inputs, s)})
+		[]any{m.Source, m.Target, m.ReadOnly, bind, volume.Subpath, driver, projectUse(m),
+			templateInputs(inputs.String(), s)})
 }
 
 // projectUse returns the labels for which a node writes a project's files into a volume, even for a read-only mount.

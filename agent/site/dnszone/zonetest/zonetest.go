@@ -157,11 +157,12 @@ func NewKnot(t testing.TB, zones ...string) *Server {
 	ln := listenBelowEphemeral(t)
 	s := &Server{Addr: ln.Addr().String(), provider: ln.Addr().String(), Secret: []byte(knotKey)}
 	s.update = func(rr dns.RR, remove bool) error { return updateKnot(s.Addr, zones, rr, remove) }
-	config := fmt.Sprintf(knotConfig, dir, strings.Replace(s.Addr, ":", "@", 1))
+	var config strings.Builder
+	config.WriteString(fmt.Sprintf(knotConfig, dir, strings.Replace(s.Addr, ":", "@", 1)))
 	for _, zone := range zones {
-		config += "  - domain: " + zone + "\n"
+		config.WriteString("  - domain: " + zone + "\n")
 	}
-	for name, text := range map[string]string{"knot.conf": config, "zone": knotZone} {
+	for name, text := range map[string]string{"knot.conf": config.String(), "zone": knotZone} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -13,8 +13,8 @@ import (
 func TestRunsRow(t *testing.T) {
 	task := func(iteration uint64, from, to int64, end swarm.TaskState, why string) swarm.Task {
 		return swarm.Task{ServiceID: "job", Slot: 1, JobIteration: &swarm.Version{Index: iteration},
-			Meta:   swarm.Meta{CreatedAt: time.UnixMilli(from)},
-			Status: swarm.TaskStatus{State: end, Err: why, Timestamp: time.UnixMilli(to)}}
+			CreatedAt: time.UnixMilli(from),
+			Status:    swarm.TaskStatus{State: end, Err: why, Timestamp: time.UnixMilli(to)}}
 	}
 	s := &swarm.Service{ID: "job"}
 	s.Spec.Labels = map[string]string{state.LabelManual: "false"}

@@ -201,7 +201,7 @@ func TestPageGetsNoValues(t *testing.T) {
 	})
 	m.set("/tasks", []swarm.Task{
 		{}, {
-			ID: "b", ServiceID: "a", Spec: task, Annotations: swarm.Annotations{Labels: reason.Labeled(nil, failure)},
+			ID: "b", ServiceID: "a", Spec: task, Labels: reason.Labeled(nil, failure),
 			Status: swarm.TaskStatus{State: swarm.TaskStateFailed, Err: failure.String()},
 		},
 	})
