@@ -47,7 +47,7 @@ func (l *load) addFixedAddresses(name string, s *types.ServiceConfig, labels map
 func (l *load) fixedAddress(network, text string, bits int) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(text)
 	if err != nil || addr.BitLen() != bits {
-		return addr, fmt.Errorf("%q is not an address of that IP version", text)
+		return addr, fmt.Errorf("%q is not an %s address", text, map[int]string{32: "IPv4", 128: "IPv6"}[bits])
 	}
 
 	for _, other := range l.stack.Services {
@@ -91,4 +91,40 @@ func checkInSubnets(addr netip.Addr, network string, pools []*types.IPAMPool) er
 			network, addr)
 	}
 	return fmt.Errorf("%s is outside network %s: choose an address in %s", addr, network, strings.Join(subnets, " or "))
+}
+
+// checkNameServers warns of an address in dns that lies in one of the service's own networks, where no service of the
+// files has it. It is no error, because another stack may share the network.
+func (l *load) checkNameServers(name string, s *types.ServiceConfig) {
+	for _, server := range s.DNS {
+		addr, err := netip.ParseAddr(server)
+		if err != nil {
+			continue
+		}
+
+		for _, network := range networksOf(s) {
+			if l.isUnassigned(addr, network) {
+				l.caution([]string{"services", name, "dns"}, "no service has the address %s in network %s, so outside "+
+					"names will not resolve: give the name server that fixed address, or correct dns", addr, network)
+			}
+		}
+	}
+}
+
+// isUnassigned reports whether a service could have an address in a network, and none in the files has.
+func (l *load) isUnassigned(addr netip.Addr, network string) bool {
+	if checkInSubnets(addr, network, l.project.Networks[network].Ipam.Config) != nil {
+		return false
+	}
+
+	isAddr := func(text string) bool {
+		fixed, err := netip.ParseAddr(text)
+		return err == nil && fixed == addr
+	}
+	for _, s := range l.project.AllServices() {
+		if c := s.Networks[network]; c != nil && (isAddr(c.Ipv4Address) || isAddr(c.Ipv6Address)) {
+			return false
+		}
+	}
+	return true
 }

@@ -33,7 +33,7 @@ networks:
 		{networks: `lan: {ipv6_address: "fd00:9::fe"}`, refusal: "is the gateway"},
 		{networks: "lan: {ipv4_address: 10.9.0.7}", refusal: "is an auxiliary address"},
 		{networks: "lan: {ipv4_address: 10.9.0.255}", refusal: "is the broadcast address"},
-		{networks: `lan: {ipv4_address: "fd00:9::53"}`, refusal: "is not an address of that IP version"},
+		{networks: `lan: {ipv4_address: "fd00:9::53"}`, refusal: "is not an IPv4 address"},
 		{networks: "plain: {ipv4_address: 10.9.0.53}", refusal: "network plain has no subnet for 10.9.0.53"},
 	} {
 		t.Run(tt.networks, func(t *testing.T) {
@@ -53,5 +53,29 @@ networks:
 				t.Errorf("the label is %q, want %q", got, tt.label)
 			}
 		})
+	}
+}
+
+func TestNameServerThatNobodyHas(t *testing.T) {
+	const file = `
+services:
+  app: {image: a, dns: [%s]}
+  resolver: {image: b, networks: {default: {ipv4_address: 10.9.0.53}}}
+networks:
+  default: {ipam: {config: [{subnet: 10.9.0.0/24}]}}
+`
+	for server, isWrong := range map[string]bool{
+		"10.9.0.54": true, "10.9.0.53": false, "10.9.0.1": false, "192.0.2.53": false,
+	} {
+		text := strings.NewReader(fmt.Sprintf(file, server))
+		stack, err := Load(t.Context(), Source{Files: []string{"-"}, Stdin: text, Stack: "mail"})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		warns := strings.Contains(strings.Join(stack.Cautions, "\n"), "no service has the address "+server)
+		if warns != isWrong {
+			t.Errorf("with dns %s, a deploy prints %q", server, stack.Cautions)
+		}
 	}
 }

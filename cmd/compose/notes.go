@@ -58,7 +58,7 @@ func (l *load) noteUnmet(path []string, format string, args ...any) {
 	l.addNote(n)
 }
 
-// caution is noteAbout for a protection that the files expect, and that Compose does not give either. Every deploy
+// caution is noteAbout for something that the files rely on, and that Compose does not give either. Every deploy
 // prints it while it is new.
 func (l *load) caution(path []string, format string, args ...any) {
 	n := l.objectNote(differs, path, fmt.Sprintf(format, args...))

@@ -122,6 +122,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	out.BacksUpAll = addBackup(l, name, s, out.Spec.Labels)
 	l.addEgress(name, out.Spec.Labels)
 	l.addFixedAddresses(name, s, out.Spec.Labels)
+	l.checkNameServers(name, s)
 	l.addDevices(&out, s)
 	out.Gaps = l.findGaps(name)
 	if nodeNetwork(s) != "" { // other nodes have no route to it
