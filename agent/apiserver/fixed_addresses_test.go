@@ -48,7 +48,7 @@ func TestFixedAddressesAreChecked(t *testing.T) {
 	onContainer := func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Labels, s.Labels = s.Labels, nil }
 	for want, s := range map[string]swarm.ServiceSpec{
 		"belongs to service first":           spec("a", fixedAt("lan", "10.9.0.53")),
-		"choose one in [10.9.0.0/24]":        spec("a", fixedAt("lan", "10.9.1.53")),
+		"[10.9.0.0/24]; a network keeps its": spec("a", fixedAt("lan", "10.9.1.53")),
 		"is the gateway of network lan":      spec("a", fixedAt("lan", "10.9.0.1")),
 		"is an auxiliary address":            spec("a", fixedAt("lan", "10.9.0.7")),
 		"is the broadcast address":           spec("a", fixedAt("lan", "10.9.0.255"), onContainer),

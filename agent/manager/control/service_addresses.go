@@ -68,12 +68,14 @@ func networkOfAddress(v state.View, s *state.Service, addr netip.Addr) (*state.N
 		subnets = append(subnets, validate.SubnetsOf(n.Spec.IPAMOptions)...)
 	}
 
+	const newNetwork = "a network keeps its subnets, so for others create a new one (in a Compose file, give the " +
+		"network another `name`)"
 	if len(subnets) == 0 {
-		return nil, apierr.Invalid("fixed address %s needs a network that was created with a subnet: attach the "+
-			"service to one, or leave out the address", addr)
+		return nil, apierr.Invalid("fixed address %s needs a network that was created with a subnet; %s", addr,
+			newNetwork)
 	}
 	return nil, apierr.Invalid("fixed address %s is in no subnet that the service's networks were created with: "+
-		"choose one in %v, or leave out the address", addr, subnets)
+		"choose one in %v; %s", addr, subnets, newNetwork)
 }
 
 // checkAddressIsFree refuses an address whose present owner the scheduler cannot move, or must not move for this user.

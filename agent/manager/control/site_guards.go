@@ -157,9 +157,16 @@ func (b *Backend) guardRefusals(
 	}
 
 	for _, o := range openings {
-		if !isRefused[o.Route] {
-			all = append(all, guardRefusal{o.Service, apierr.Invalid("%w", o.Err())})
+		if isRefused[o.Route] {
+			continue
 		}
+
+		err := o.Err()
+		if change == siteguard.Rollback {
+			err = fmt.Errorf("after this rollback, %w. Make that change in the earlier version, and deploy it instead",
+				err)
+		}
+		all = append(all, guardRefusal{o.Service, apierr.Invalid("%w", err)})
 	}
 	return all[:min(len(all), maxGuardRefusals)]
 }

@@ -186,9 +186,10 @@ func TestRollbackBeforeTheFirstSite(t *testing.T) {
 		w.wantOpenings("after an undo", "port")
 
 		w.mustDeploy(guardedWeb)
-		wantRefusal(t, "the service's rollback", w.rollBackService("web"), "had a guard")
+		const remedy = "Make that change in the earlier version, and deploy it instead"
+		wantRefusal(t, "the service's rollback", w.rollBackService("web"), remedy)
 		_, err := w.submit(first, "rollback")
-		wantRefusal(t, "the stack's rollback", err, "had a guard")
+		wantRefusal(t, "the stack's rollback", err, remedy)
 	})
 }
 
