@@ -143,20 +143,25 @@ func newFuzzedNode(t *testing.T, outside Egress) *fuzzedNode {
 	}
 	n.set(tables)
 
-	n.addTask(TUN, "a", "10.0.16.1", "10.0.16.2", "fd00:16::2")
-	n.addTask(Packet, "a", "10.0.16.1", "10.0.16.3", "fd00:16::3")
-	n.addTask(TUN, "in", "10.0.18.1", "10.0.18.2")
-	n.addTask(TUN, "ing", "10.0.0.1", "10.0.0.2")
+	fixed := Swaps{{Own: addr("10.0.17.2"), Fixed: addr("10.0.17.50")}}
+	for _, task := range []LinkConfig{
+		{Kind: TUN, NetworkID: "a", Addrs: addrs("10.0.16.2", "fd00:16::2")},
+		{Kind: Packet, NetworkID: "a", Addrs: addrs("10.0.16.3", "fd00:16::3"), MAC: []byte{2, 0, 0, 0, 0, 9}},
+		{Kind: TUN, NetworkID: "b", Addrs: addrs("10.0.17.2"), Swaps: fixed},
+		{Kind: TUN, NetworkID: "in", Addrs: addrs("10.0.18.2")},
+		{Kind: TUN, NetworkID: "ing", Addrs: addrs("10.0.0.2"), Internal: func() bool { return true }},
+	} {
+		n.addTask(task)
+	}
 	n.addNode(node2, node2, "10.0.16.10", "fd00:16::10")
 	return n
 }
 
-func (n *fuzzedNode) addTask(kind Kind, network, gateway string, own ...string) {
-	mac := []byte{2, 0, 0, 0, 0, 9}
-	cfg := LinkConfig{TaskID: own[0], NetworkID: network, Addrs: addrs(own...), Kind: kind, MAC: mac}
+func (n *fuzzedNode) addTask(cfg LinkConfig) {
+	cfg.TaskID = cfg.Addrs[0].String()
 	var dev *netstacktest.Device
 	var err error
-	if kind == TUN {
+	if cfg.Kind == TUN {
 		cfg.File, dev, err = netstacktest.NewTUN()
 	} else {
 		cfg.File, dev, err = netstacktest.NewPacket(cfg.MAC)
@@ -168,11 +173,14 @@ func (n *fuzzedNode) addTask(kind Kind, network, gateway string, own ...string) 
 		n.t.Fatal(err)
 	}
 
-	task := &neighbor{addrs: cfg.Addrs, home: addr(gateway), homePort: 53}
+	task := &neighbor{home: gatewayFor(n.tabs.Load(), cfg.Addrs[0]), homePort: 53}
+	for _, a := range cfg.Addrs {
+		task.addrs = append(task.addrs, cfg.Swaps.Addr(a))
+	}
 	n.neighbors = append(n.neighbors, task)
 
 	// The link's packets are handled in order, so the answer to a ping shows that those before it are done.
-	ping := netstacktest.Ping(own[0], gateway)
+	ping := netstacktest.Ping(task.addrs[0].String(), task.home.String())
 	answered := make(chan struct{}, 1)
 	var reader sync.WaitGroup
 	reader.Go(func() {
