@@ -68,8 +68,8 @@ func networkOfAddress(v state.View, s *state.Service, addr netip.Addr) (*state.N
 		subnets = append(subnets, validate.SubnetsOf(n.Spec.IPAMOptions)...)
 	}
 
-	const newNetwork = "a network keeps its subnets, so for others create a new one (in a Compose file, give the " +
-		"network another `name`)"
+	const newNetwork = "a network keeps its subnets, so a new subnet needs a new network (in a Compose file, " +
+		"give the network another `name`)"
 	if len(subnets) == 0 {
 		return nil, apierr.Invalid("fixed address %s needs a network that was created with a subnet; %s", addr,
 			newNetwork)
