@@ -17,8 +17,10 @@ import (
 )
 
 const (
-	// attachTime is how long a task's sandbox may take to answer. The worker attaches the task later if it does not.
-	attachTime    = 2 * time.Second
+	// attachTime is how long a task's sandbox may take to answer. On a busy machine, listing many connections takes
+	// seconds. The old agent carries the task's packets meanwhile, whereas a task that is given up is cut off until the
+	// worker attaches it.
+	attachTime    = 10 * time.Second
 	attachWorkers = 16
 )
 
