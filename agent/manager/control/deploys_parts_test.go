@@ -44,11 +44,14 @@ func TestLargeDeploy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				w.wantUndone(c.services, c.options)
+
+				// A commit that has lost against the scheduler leaves its parts to collectParts.
+				abandoned := len(w.store.View().UnusedParts())
 				for _, s := range w.store.View().Services() {
 					w.must(w.backend.RemoveService(s.ID))
 				}
-				if n := w.countParts(); n > 0 {
-					t.Errorf("%d parts outlive the stack", n)
+				if n := w.countParts(); n > abandoned {
+					t.Errorf("%d parts outlive the stack", n-abandoned)
 				}
 			})
 		})
