@@ -53,6 +53,11 @@ func TestLargeDeploy(t *testing.T) {
 				if n := w.countParts(); n > abandoned {
 					t.Errorf("%d parts outlive the stack", n-abandoned)
 				}
+
+				w.pass(abandonedAfter + 2*collectEvery)
+				if n := w.countParts(); n > 0 {
+					t.Errorf("%d parts are never collected", n)
+				}
 			})
 		})
 	}
