@@ -164,7 +164,8 @@ func (t *Tape) packet6(m Message, withOptions bool, f fragment) []byte {
 	return append(ip, payload...)
 }
 
-// vnetHeader returns none, that of a partial checksum or a super-packet, or any bytes. The transport header is at l4.
+// vnetHeader returns an empty or a random header, or one for a partial checksum or a super-packet. The transport header
+// is at l4.
 func (t *Tape) vnetHeader(m Message, l4 int) Header {
 	partial := Header{Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM}
 	partial.CsumStart, partial.CsumOffset = uint16(l4), uint16(m.checksumAt())

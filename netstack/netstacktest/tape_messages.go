@@ -130,7 +130,7 @@ func icmpOf(a netip.Addr) uint8 {
 	return unix.IPPROTO_ICMP
 }
 
-// icmpHeader returns that of an echo request, or of another type, such as those of neighbor discovery.
+// icmpHeader usually returns an echo request's header, and sometimes another type, such as neighbor discovery.
 func (t *Tape) icmpHeader(src netip.Addr) []byte {
 	typ := Choose[byte](t, 8, 8, 8, 8, 0, 3, 5, 13, t.Bytes(1)[0])
 	if src.Is6() {

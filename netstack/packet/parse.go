@@ -144,7 +144,7 @@ func (h *Info) parseTransport(b []byte) bool {
 	return true
 }
 
-// HasOptions reports whether a parsed packet has IPv4 options, or IPv6 extension headers besides that of a fragment.
+// HasOptions reports whether a parsed packet has IPv4 options, or IPv6 extension headers besides the fragment header.
 func HasOptions(ip []byte) bool {
 	if ip[0]>>4 == 4 {
 		return int(ip[0]&0x0f)*4 > ipv4Len

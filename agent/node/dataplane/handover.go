@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// attachTime is how long a task's sandbox may take to answer. On a busy machine, listing many connections takes
-	// seconds. The old agent carries the task's packets meanwhile, whereas a task that is given up is cut off until the
-	// worker attaches it.
+	// attachTime is how long a task's sandbox may take for both of its answers, each of which has five seconds. On a
+	// busy machine, listing many connections takes seconds. The old agent carries the task's packets meanwhile, whereas
+	// a task that is given up is cut off until the worker attaches it.
 	attachTime    = 10 * time.Second
 	attachWorkers = 16
 )

@@ -18,8 +18,8 @@ import (
 // A service may use one of the engine's own networks (state.OwnNetworkOf). Its task still has a sandbox, for secrets
 // and configs. But the task's container runs outside of it, and the engine provides network, names and published ports.
 
-// checkOwnNetwork rejects ports that clients cannot reach: the host network of rootless Docker is not the machine's.
-// That of the built-in engine and of Podman is, with or without root.
+// checkOwnNetwork rejects ports that clients cannot reach: rootless Docker's host network is a separate namespace.
+// The built-in engine and Podman use the machine's network, with or without root.
 func checkOwnNetwork(own string, e *swarm.EndpointSpec, info Engine) error {
 	publishes := e != nil && len(e.Ports) > 0
 	isRootlessDocker := !info.Builtin() && !info.Podman && hasSecurityOption(info.Info, "rootless")

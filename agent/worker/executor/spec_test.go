@@ -191,7 +191,7 @@ func TestCheckRuntime(t *testing.T) {
 	}
 }
 
-// The host network of rootless Docker is not that of the machine.
+// Rootless Docker's host network is a separate namespace.
 func TestOwnNetworkOfRootlessEngine(t *testing.T) {
 	rootless := Engine{SecurityOptions: []string{"name=seccomp,profile=builtin", "name=rootless"}}
 	builtin, podman := rootless, rootless
