@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -133,34 +132,6 @@ func bindKind(spec *swarm.ServiceSpec, d Data, paths []DataPath) DataKind {
 		return ""
 	}
 	return DataMachine
-}
-
-// cacheDirs are the directories in a container whose files a service can do without.
-var cacheDirs = []string{"/run", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"}
-
-func isCachePath(at string) bool {
-	return slices.ContainsFunc(cacheDirs, func(dir string) bool { return strings.HasPrefix(at+"/", dir+"/") })
-}
-
-// unnamedKind returns the kind of the service's unnamed volume at one of a node's paths, or "" if it has no data there.
-func unnamedKind(spec *swarm.ServiceSpec, p DataPath) DataKind {
-	isCache := isCachePath(p.Path)
-
-	switch {
-	case p.Kind == PathDropped && p.Service == spec.Name && !isCache && !isShield(spec, p.Path):
-		return DataDropped
-	case p.Unused || !p.KeptFor(spec):
-		return ""
-	case isCache:
-		return DataCache
-	}
-	return DataUnnamed
-}
-
-// isShield reports whether a volume that ends with its task only shields the image's files from a project's mount, as
-// in /app/node_modules. A service that keeps its unnamed volumes drops one below such a mount for no other reason.
-func isShield(spec *swarm.ServiceSpec, at string) bool {
-	return KeepsUnnamed(spec.Labels) && IsBelowProject(spec.TaskTemplate.ContainerSpec, at)
 }
 
 // ProjectBinds returns the paths in a service's LabelProjectBinds. It ignores a label that is no such list.

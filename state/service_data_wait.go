@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/state/caches"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
@@ -37,7 +38,7 @@ func WaitForUnnamed(spec *swarm.ServiceSpec) (wait time.Duration, limited bool) 
 	}
 
 	c := spec.TaskTemplate.ContainerSpec
-	if !RunsOnce(s) || (c != nil && dbimage.IsCache(c.Image)) {
+	if !RunsOnce(s) || (c != nil && caches.IsServer(c.Image)) {
 		return UnnamedWait, true
 	}
 	return 0, false
@@ -77,17 +78,17 @@ func (p DataPath) IsUnreported(spec *swarm.ServiceSpec, n *Node) bool {
 // the first files there yet. A cache does not count.
 func (p DataPath) AwaitsFirstLook(spec *swarm.ServiceSpec, now time.Time) bool {
 	isNew := now.Sub(time.Unix(p.Created, 0)).Abs() < firstLook
-	return p.Unused && isNew && p.KeptFor(spec) && !isCachePath(p.Path)
+	return p.Unused && isNew && p.KeptFor(spec) && !caches.IsTempDir(p.Path)
 }
 
 // IsCacheFor reports whether a container has only temporary files or logs in the kept volume or directory p.
 func (p DataPath) IsCacheFor(c *swarm.ContainerSpec) bool {
 	if p.Kind != PathDirectory {
-		return isCachePath(p.Path)
+		return caches.IsTempDir(p.Path)
 	}
 
 	binds := slices.DeleteFunc(Binds(c), func(m mount.Mount) bool { return m.Source != p.Path })
-	isForData := func(m mount.Mount) bool { return !isCachePath(path.Clean(m.Target)) }
+	isForData := func(m mount.Mount) bool { return !caches.IsTempDir(path.Clean(m.Target)) }
 	return len(binds) > 0 && !slices.ContainsFunc(binds, isForData)
 }
 
@@ -138,7 +139,7 @@ func (s *VolumeSet) HasOnlyCaches(holder *Node) bool {
 		if i < 0 {
 			return s.Caches // it is arriving
 		}
-		if !isCachePath(holder.Paths[i].Path) {
+		if !caches.IsTempDir(holder.Paths[i].Path) {
 			return false
 		}
 	}
