@@ -50,7 +50,8 @@ func hasNetwork(t *state.Task) bool {
 	return t.Status.State == swarm.TaskStateStarting || t.Status.State == swarm.TaskStateRunning
 }
 
-// addVolumes gives the task of a one-off command its further volumes, and sends it to their node.
+// addVolumes gives the task of a one-off command its further volumes, and sends it to their node. A volume replaces the
+// service's mount at its target, and makes those read-only that it overlaps.
 func addVolumes(v state.View, task *swarm.TaskSpec, spec api.OneOffSpec) error {
 	n := v.Node(spec.Node)
 	if n == nil {
@@ -60,6 +61,12 @@ func addVolumes(v state.View, task *swarm.TaskSpec, spec api.OneOffSpec) error {
 	task.Placement.Constraints = append(task.Placement.Constraints, "node.id=="+n.ID)
 
 	c := task.ContainerSpec
+	for i, m := range c.Mounts {
+		if spec.PartlyCovers(m) {
+			c.Mounts[i].ReadOnly = true
+		}
+	}
+
 	for _, volume := range spec.Volumes {
 		if volume.Name == "" {
 			return apierr.Invalid("a volume of a one-off command needs a name")
@@ -90,6 +97,19 @@ func oneOffSpec(v state.View, rev *state.Revision, batch []state.Op) *swarm.Serv
 	if have.Image == want.Image && state.SameJSON(have.Mounts, want.Mounts) {
 		return nil
 	}
-	have.Image, have.Mounts = want.Image, want.Mounts
+	have.Image, have.Mounts = want.Image, asGranted(want.Mounts, have.Mounts)
 	return &spec
+}
+
+// asGranted returns the mounts of a one-off command, with the service's own in place of those that addVolumes has made
+// read-only. A deployer may keep a mount that needs an admin only with the same options.
+func asGranted(mounts, ofService []mount.Mount) []mount.Mount {
+	mounts = slices.Clone(mounts)
+	for i, m := range mounts {
+		m.ReadOnly = false
+		if slices.ContainsFunc(ofService, func(own mount.Mount) bool { return state.SameJSON(own, m) }) {
+			mounts[i] = m
+		}
+	}
+	return mounts
 }

@@ -51,6 +51,7 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 			"traffic.\n" +
 			"It has a terminal if this command has one. It exits with the command's exit code, and then deletes the " +
 			"task and its output.\n" +
+			"A mount of the service is read-only if a --volume lies inside or above it.\n" +
 			"A service of an inactive profile is read from the Compose files, and runs its own command by default.",
 		Flags: append(profiles.Flags(),
 			flags.String(&entrypoint, "entrypoint", "Program to run instead of the entrypoint"),
@@ -98,6 +99,7 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 			began := time.Now()
 			if err == nil {
 				err = runOneOff(c.Context, p, node, s.Service, spec, &o)
+				noteReadOnly(p, &s.Spec, spec, err)
 			}
 			noteRefusals(c.Context, p, node, s.Service, began, err)
 			if s.Remove != nil && !errors.Is(err, errOutputKept) { // otherwise the leader removes it later

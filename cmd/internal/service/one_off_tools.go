@@ -98,6 +98,21 @@ func addVolumes(
 	return locateVolumes(spec, &s.Spec, list.Volumes)
 }
 
+// noteReadOnly explains, after a command has failed, which mounts of the service its volumes have made read-only. An
+// engine cannot create a mount point in such a mount, so the command may not even have started.
+func noteReadOnly(p *command.Program, s *swarm.ServiceSpec, spec api.OneOffSpec, result error) {
+	if result == nil {
+		return
+	}
+
+	for _, m := range s.TaskTemplate.ContainerSpec.Mounts {
+		if spec.PartlyCovers(m) {
+			fmt.Fprintf(p.Err, "note: %s is read-only for this command, because a --volume overlaps it: to replace "+
+				"it, mount the volume at exactly that path, and otherwise choose a path apart from it\n", m.Target)
+		}
+	}
+}
+
 // locateVolumes completes the names of a command's volumes, and chooses its node. An engine would create a volume that
 // it lacks, and the command would find it empty.
 func locateVolumes(spec *api.OneOffSpec, s *swarm.ServiceSpec, all []api.SwarmVolume) error {

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -51,6 +53,28 @@ func TestVolumesOfRun(t *testing.T) {
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", value, got, want)
+		}
+	}
+}
+
+func TestNoteOnReadOnlyMount(t *testing.T) {
+	service := &swarm.ServiceSpec{}
+	service.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
+		Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "shop_pgdata", Target: "/pg"}},
+	}
+	failed := errors.New("read-only file system")
+
+	for _, c := range []struct {
+		target  string
+		result  error
+		isNoted bool
+	}{{"/pg/data", failed, true}, {"/pg/data", nil, false}, {"/pg", failed, false}, {"/old", failed, false}} {
+		var out strings.Builder
+		spec := api.OneOffSpec{Volumes: []api.OneOffVolume{{Name: "old", Target: c.target}}}
+
+		noteReadOnly(&command.Program{Err: &out}, service, spec, c.result)
+		if strings.Contains(out.String(), "/pg is read-only") != c.isNoted {
+			t.Errorf("%+v: the note is %q", c, out.String())
 		}
 	}
 }
