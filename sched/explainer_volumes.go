@@ -45,7 +45,7 @@ func (ex *explainer) sharedNode(s *serviceInfo, r *revisionInfo) *state.Node {
 // maxRecords is how many records an explanation names.
 const maxRecords = 5
 
-// explainRecords adds the records of where the service's data lives (state.Node.Records), which place its tasks. It
+// explainRecords adds the records of where the service's data lives (state.Node.Claims), which place its tasks. It
 // omits volumes in a set, whose holder overrides the records.
 func (ex *explainer) explainRecords(e *explanation) {
 	var all []reason.Message
@@ -54,7 +54,7 @@ func (ex *explainer) explainRecords(e *explanation) {
 		if n == nil {
 			continue
 		}
-		for _, record := range n.Records {
+		for _, record := range n.Claims {
 			if record.Service == e.Service && ex.b.view.VolumeSetOf(record.Name) == nil {
 				all = append(all, describeRecord(n, record))
 			}
@@ -68,7 +68,7 @@ func (ex *explainer) explainRecords(e *explanation) {
 	}
 }
 
-func describeRecord(n *state.Node, record state.DataRecord) reason.Message {
+func describeRecord(n *state.Node, record state.Claim) reason.Message {
 	what, whose := "volume ", "all replicas"
 	name := reason.Public(record.Name)
 	switch record.Kind {

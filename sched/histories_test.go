@@ -78,7 +78,7 @@ func runHistory(t *testing.T, seed uint64, betweenTerms func(*scenario)) string 
 func (s *scenario) dropRecords() {
 	for _, n := range s.store.View().Nodes() {
 		next := *n
-		next.Records = nil
+		next.Claims = nil
 		s.apply(state.Op{Action: state.Update, Object: &next, Expected: n.Modified})
 	}
 }

@@ -169,8 +169,8 @@ func TestLargeNodesHoldUpNothing(t *testing.T) {
 	l.eventually(func(v state.View) string {
 		for _, n := range v.Nodes() {
 			isFull, isSetAside := n.ID == "n0", !state.WhySetAside(v, n).Empty()
-			if isSetAside != isFull || (len(n.Records) == 0 && !isFull) {
-				return fmt.Sprintf("%s has %d records, and is set aside: %t", n.ID, len(n.Records), isSetAside)
+			if isSetAside != isFull || (len(n.Claims) == 0 && !isFull) {
+				return fmt.Sprintf("%s has %d records, and is set aside: %t", n.ID, len(n.Claims), isSetAside)
 			}
 		}
 		return ""

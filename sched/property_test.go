@@ -196,7 +196,7 @@ func checkBoard(r *rapid.T, w *world) {
 		r.Fatalf("the board and the store disagree about duplicate volumes")
 	}
 	if due := want.data.Changes(); len(due) > 0 {
-		r.Fatalf("node %s should have the records %v", due[0].ID, due[0].Records)
+		r.Fatalf("node %s should have the records %v", due[0].ID, due[0].Claims)
 	}
 	for id, x := range want.services {
 		checkPlaces(r, want, got.services[id], x)

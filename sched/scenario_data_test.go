@@ -50,7 +50,7 @@ func (s *scenario) dataCommand(f []string) string {
 	case "records":
 		rows := []string{"NODE\tSERVICE\tSLOT\tDATA"}
 		for _, n := range s.store.View().Nodes() {
-			for _, r := range n.Records {
+			for _, r := range n.Claims {
 				rows = append(rows, fmt.Sprintf("%s\t%s\t%d\t%s %s", n.ID, r.Service, r.Slot, r.Name, r.Kind))
 			}
 		}

@@ -85,7 +85,7 @@ func (n *Node) Clone() *Node {
 	c.Paths = slices.Clone(n.Paths)
 	c.MachinePaths = slices.Clone(n.MachinePaths)
 	c.BindSources = maps.Clone(n.BindSources)
-	c.Records = slices.Clone(n.Records)
+	c.Claims = slices.Clone(n.Claims)
 	c.UsedDuplicates = slices.Clone(n.UsedDuplicates)
 	c.Trusts = slices.Clone(n.Trusts)
 	return &c

@@ -192,8 +192,8 @@ type Node struct {
 	// UsedDuplicates has the Volumes that a service used last while other nodes had the same name, too. The leader
 	// writes it.
 	UsedDuplicates []UsedDuplicate `json:"UsedCopies,omitempty"`
-	// Records say which services have their data here, sorted. The leader writes them.
-	Records []DataRecord `json:"Records,omitempty"`
+	// Claims say which services use the data here, sorted by CompareClaims. The leader writes them.
+	Claims []Claim `json:"Records,omitempty"`
 	// External names the Volumes that the stack which created them has later mounted as external, and so has given up.
 	External []string `json:"External,omitempty"`
 	// Discards are the volumes that the node has to delete.

@@ -55,8 +55,8 @@ func NeededUnnamed(spec *swarm.ServiceSpec, n *Node) (needed []Data) {
 	}
 
 	return slices.DeleteFunc(DataOf(spec, n.Paths), func(d Data) bool {
-		inUse := DataRecord{Service: spec.Name, Slot: d.Slot, Kind: PathKept, Name: d.Target}
-		return d.Kind != DataUnnamed || !slices.Contains(n.Records, inUse)
+		inUse := Claim{Service: spec.Name, Slot: d.Slot, Kind: PathKept, Name: d.Target}
+		return d.Kind != DataUnnamed || !slices.Contains(n.Claims, inUse)
 	})
 }
 

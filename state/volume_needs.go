@@ -175,8 +175,8 @@ func (u VolumeUsers) awaits(s *Service, name string) bool {
 		return false
 	}
 
-	isRecord := func(r DataRecord) bool { return r.Service == s.Spec.Name && r.Name == name }
-	if s.Mode().PerNode() || n.usedBy(s.Spec.Name, name) || slices.ContainsFunc(n.Records, isRecord) {
+	isRecord := func(r Claim) bool { return r.Service == s.Spec.Name && r.Name == name }
+	if s.Mode().PerNode() || n.usedBy(s.Spec.Name, name) || slices.ContainsFunc(n.Claims, isRecord) {
 		return true
 	}
 

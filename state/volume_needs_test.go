@@ -31,7 +31,7 @@ func TestVolumeNeeds(t *testing.T) {
 			{Kind: PathKept, Service: "db", Path: "/tmp", Volume: cache},
 			{Kind: PathKept, Service: "db", Path: "/db", Volume: renewed, Renewal: "old"},
 		},
-		Records: []DataRecord{{Service: "db", Name: "used"}},
+		Claims: []Claim{{Service: "db", Name: "used"}},
 	}
 	other := &Node{ID: "other", Volumes: []Volume{{Name: "duplicate"}, {Name: "used"}}}
 	set := &VolumeSet{ID: "set", Volumes: []string{"replicated"}, Forks: []Fork{{Node: "here", Volume: "fork"}}}

@@ -5,7 +5,7 @@
 // A task's data is looked up in this order:
 //
 //	sets.go     the holder of a volume set, for volumes that have copies or are moving
-//	records.go  state.Node.Records
+//	records.go  state.Node.Claims
 //	shared.go   without a record, for services with state.SharesVolumes: where the volume is, or is in use
 //	history.go  without a record, for all other services: inferred from earlier tasks and the volumes' labels, with
 //	            duplicates.go, sharers_data.go, project_volumes.go and pinned.go; paths.go does the same for paths

@@ -86,17 +86,17 @@ func (m *Map) SetNode(id string, n *state.Node) {
 	if !slices.EqualFunc(old.Volumes, next.Volumes, state.Volume.Equal) {
 		m.indexVolumes(id, old.Volumes, next.Volumes)
 	}
-	for _, r := range old.Records {
+	for _, r := range old.Claims {
 		removeFrom(m.recorded, owner{r.Service, r.Slot}, id)
 	}
-	for _, r := range next.Records {
+	for _, r := range next.Claims {
 		addTo(m.recorded, owner{r.Service, r.Slot}, id)
 	}
 	delete(m.nodesWithPaths, id)
 	if len(next.Paths) > 0 {
 		m.nodesWithPaths[id] = struct{}{}
 	}
-	if len(next.Volumes)+len(next.Paths)+len(next.Records)+len(old.Records) > 0 {
+	if len(next.Volumes)+len(next.Paths)+len(next.Claims)+len(old.Claims) > 0 {
 		m.stale[id] = struct{}{}
 	}
 }

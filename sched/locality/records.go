@@ -65,8 +65,8 @@ func (m *Map) Changes() []*state.Node {
 		if n == nil {
 			continue
 		}
-		if records := m.recordsOf(n); !slices.Equal(records, n.Records) {
-			edit(id).Records = records
+		if records := m.recordsOf(n); !slices.Equal(records, n.Claims) {
+			edit(id).Claims = records
 		}
 	}
 	clear(m.stale)
@@ -78,8 +78,8 @@ func (m *Map) Changes() []*state.Node {
 }
 
 // recordsOf returns the records that a node should have.
-func (m *Map) recordsOf(n *state.Node) (records []state.DataRecord) {
-	for _, old := range n.Records {
+func (m *Map) recordsOf(n *state.Node) (records []state.Claim) {
+	for _, old := range n.Claims {
 		if m.stands(n, old) {
 			records = append(records, old)
 		}
@@ -101,7 +101,7 @@ func (m *Map) recordsOf(n *state.Node) (records []state.DataRecord) {
 			records = append(records, m.slotRecords(n, r, t)...)
 		}
 	}
-	slices.SortFunc(records, func(a, b state.DataRecord) int {
+	slices.SortFunc(records, func(a, b state.Claim) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.Kind, b.Kind),
 			cmp.Compare(a.Name, b.Name))
 	})
@@ -109,10 +109,10 @@ func (m *Map) recordsOf(n *state.Node) (records []state.DataRecord) {
 }
 
 // sharedRecords returns the records of the shared volumes that a service uses on this node, and on no other.
-func (m *Map) sharedRecords(n *state.Node, s *state.Service, r *Spec) (records []state.DataRecord) {
+func (m *Map) sharedRecords(n *state.Node, s *state.Service, r *Spec) (records []state.Claim) {
 	for _, name := range r.plain {
 		if at := m.runsWith(s.ID, name); len(at) == 1 && at[0].Node == n {
-			records = append(records, state.DataRecord{Service: s.Spec.Name, Name: name})
+			records = append(records, state.Claim{Service: s.Spec.Name, Name: name})
 		}
 	}
 	return records
@@ -131,9 +131,9 @@ func (m *Map) runsWith(serviceID, volume string) (at []Place) {
 }
 
 // slotRecords returns the records of the data that a task has on its node, apart from shared volumes.
-func (m *Map) slotRecords(n *state.Node, r *Spec, t *state.Task) (records []state.DataRecord) {
+func (m *Map) slotRecords(n *state.Node, r *Spec, t *state.Task) (records []state.Claim) {
 	add := func(kind state.PathKind, name string) {
-		records = append(records, state.DataRecord{Service: t.ServiceName, Slot: t.Slot, Kind: kind, Name: name})
+		records = append(records, state.Claim{Service: t.ServiceName, Slot: t.Slot, Kind: kind, Name: name})
 	}
 	own := r
 	if m.Shares(r) {
@@ -163,7 +163,7 @@ func (m *Map) lastDiskUser(t *state.Task) *state.Task {
 }
 
 // stands reports whether a record still holds although no task on the node may confirm it.
-func (m *Map) stands(n *state.Node, record state.DataRecord) bool {
+func (m *Map) stands(n *state.Node, record state.Claim) bool {
 	s := m.view.ServiceByName(record.Service)
 	if s != nil {
 		s = m.services[s.ID]
@@ -194,9 +194,9 @@ func (m *Map) stands(n *state.Node, record state.DataRecord) bool {
 }
 
 // recordedNode returns the node that has a record, or nil.
-func (m *Map) recordedNode(record state.DataRecord) *state.Node {
+func (m *Map) recordedNode(record state.Claim) *state.Node {
 	for _, id := range sorted(m.recorded[owner{record.Service, record.Slot}]) {
-		if slices.Contains(m.nodes[id].Records, record) {
+		if slices.Contains(m.nodes[id].Claims, record) {
 			return m.nodes[id]
 		}
 	}
@@ -211,7 +211,7 @@ func (m *Map) recordedVolumes(r *Spec, t *state.Task) []Place {
 			name := m.VolumeName(template, n, t)
 			followsWriter := !r.writes(template) && !r.declares(template)
 			return followsWriter || m.wasLost(name) ||
-				!slices.Contains(n.Records, state.DataRecord{Service: t.ServiceName, Slot: t.Slot, Name: name})
+				!slices.Contains(n.Claims, state.Claim{Service: t.ServiceName, Slot: t.Slot, Name: name})
 		}
 		if !slices.ContainsFunc(r.volumes, missing) {
 			return []Place{{Node: n, Volume: m.VolumeName(r.volumes[0], n, t)}}
@@ -229,8 +229,8 @@ func (m *Map) recordedPath(r *Spec, t *state.Task) pathTie {
 	for _, id := range sorted(m.recorded[owner{t.ServiceName, t.Slot}]) {
 		n := m.nodes[id]
 		p, found := m.pathOn(n, r, t)
-		record := state.DataRecord{Service: t.ServiceName, Slot: t.Slot, Kind: p.Kind, Name: p.Path}
-		if found && slices.Contains(n.Records, record) {
+		record := state.Claim{Service: t.ServiceName, Slot: t.Slot, Kind: p.Kind, Name: p.Path}
+		if found && slices.Contains(n.Claims, record) {
 			return m.tieTo(n, t, p)
 		}
 	}

@@ -31,7 +31,7 @@ func (m *Map) sharedTie(r *Spec, t *state.Task) Tie {
 		return Tie{Places: linked}
 	}
 	for _, name := range r.plain {
-		if n := m.recordedNode(state.DataRecord{Service: t.ServiceName, Name: name}); n != nil {
+		if n := m.recordedNode(state.Claim{Service: t.ServiceName, Name: name}); n != nil {
 			return Tie{Places: []Place{{Node: n, Volume: name}}, Loose: true}
 		}
 	}
@@ -84,7 +84,7 @@ func (m *Map) templateTie(r *Spec, t *state.Task) Tie {
 
 // find returns where a shared volume is for a task. The tie is empty if the volume can be created anywhere.
 func (m *Map) find(r *Spec, t *state.Task, name string) Tie {
-	if n := m.recordedNode(state.DataRecord{Service: t.ServiceName, Name: name}); data(n, name) != nil {
+	if n := m.recordedNode(state.Claim{Service: t.ServiceName, Name: name}); data(n, name) != nil {
 		return Tie{Places: []Place{{Node: n, Volume: name}}}
 	}
 	if l := m.lostShared(r, name); l != nil {
@@ -128,7 +128,7 @@ func (m *Map) inUse(r *Spec, t *state.Task, name string) (all []Place) {
 			continue
 		}
 		with := m.services[id].Spec.Name
-		if n := m.recordedNode(state.DataRecord{Service: with, Name: name}); data(n, name) != nil && !onNode(all, n) {
+		if n := m.recordedNode(state.Claim{Service: with, Name: name}); data(n, name) != nil && !onNode(all, n) {
 			all = append(all, Place{n, name, with})
 		}
 		for _, user := range m.tasks.Live(id) {
@@ -194,7 +194,7 @@ func (m *Map) Apart(x, y *Spec) bool {
 func (m *Map) lostShared(r *Spec, name string) *state.LostVolume {
 	for i := range m.cluster.LostVolumes {
 		l := &m.cluster.LostVolumes[i]
-		if l.Name != name || data(m.recordedNode(state.DataRecord{Service: l.Service, Name: name}), name) != nil {
+		if l.Name != name || data(m.recordedNode(state.Claim{Service: l.Service, Name: name}), name) != nil {
 			continue
 		}
 		if id := m.user(name, l.Service); id == "" || !r.writes(name) || !m.Apart(r, m.current(id)) {

@@ -272,7 +272,7 @@ func (p *Planner) afterHandOver(s *state.VolumeSet, from string) (ops []state.Op
 	if old := p.View.Node(from); old != nil && !old.Answers() { // if it returns, it reports them again
 		n := old.Clone()
 		n.SetVolumes(slices.DeleteFunc(n.Volumes, func(v state.Volume) bool { return has(v.Name) }))
-		n.Records = slices.DeleteFunc(n.Records, func(r state.DataRecord) bool { return has(r.Name) })
+		n.Claims = slices.DeleteFunc(n.Claims, func(r state.Claim) bool { return has(r.Name) })
 		n.Paths = slices.DeleteFunc(n.Paths, func(at state.DataPath) bool {
 			return has(at.Volume) || (at.Kind == state.PathDirectory && has(at.Path))
 		})

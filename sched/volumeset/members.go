@@ -82,13 +82,13 @@ func (p *Planner) findPlaces() {
 // having returns the nodes that have data in a volume. If none has, it returns those where tasks use it unchanged.
 func (p *Planner) having(name string) []*state.Node {
 	var changed, used []*state.Node
-	recorded := func(r state.DataRecord) bool { return r.Name == name }
+	recorded := func(r state.Claim) bool { return r.Name == name }
 	for _, n := range p.View.Nodes() {
 		switch v := n.Volume(name); {
 		case v == nil:
 		case !v.Unchanged:
 			changed = append(changed, n)
-		case state.IsKept(name) || slices.ContainsFunc(n.Records, recorded):
+		case state.IsKept(name) || slices.ContainsFunc(n.Claims, recorded):
 			used = append(used, n)
 		}
 	}

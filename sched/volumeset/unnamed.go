@@ -16,7 +16,7 @@ import (
 
 // keptSlots returns the slots that have kept volumes on a node, according to its records.
 func keptSlots(n *state.Node) (slots []state.VolumeUser) {
-	for _, record := range n.Records {
+	for _, record := range n.Claims {
 		if record.Kind == state.PathKept {
 			slots = append(slots, state.VolumeUser{Service: record.Service, Slot: record.Slot})
 		}

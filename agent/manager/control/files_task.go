@@ -70,9 +70,9 @@ func findGlobalReplica(v state.View, s *state.Service, node string) (state.Place
 
 // hasHadSlot reports whether a slot is the first, or has left a task or data.
 func hasHadSlot(v state.View, s *state.Service, slot int) bool {
-	isOfSlot := func(r state.DataRecord) bool { return r.Service == s.Spec.Name && r.Slot == slot }
+	isOfSlot := func(r state.Claim) bool { return r.Service == s.Spec.Name && r.Slot == slot }
 	hasData := slices.ContainsFunc(v.Nodes(), func(n *state.Node) bool {
-		return slices.ContainsFunc(n.Records, isOfSlot)
+		return slices.ContainsFunc(n.Claims, isOfSlot)
 	})
 	return slot == 1 || hasData || lastTaskIn(v, s, state.Place{Slot: slot}) != nil
 }

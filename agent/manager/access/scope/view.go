@@ -163,7 +163,7 @@ func (s *selection) node(n *state.Node) *state.Node {
 
 		Volumes:        only(n.Volumes, func(v state.Volume) bool { return s.volumes[v.Name] }),
 		UsedDuplicates: only(n.UsedDuplicates, func(u state.UsedDuplicate) bool { return s.services[u.Service] }),
-		Records:        only(n.Records, func(r state.DataRecord) bool { return s.services[r.Service] }),
+		Claims:         only(n.Claims, func(r state.Claim) bool { return s.services[r.Service] }),
 		Paths:          only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
 		MachinePaths:   only(n.MachinePaths, func(p state.MachinePath) bool { return s.paths[p.Path] }),
 		Discards:       s.ownDiscards(n),

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -16,16 +17,28 @@ const (
 	VolumesPerNode = "per-node"
 )
 
-// DataRecord says that a service has data on the node that has the record. The leader writes it, and places the
-// service's tasks by it.
-type DataRecord struct {
-	// Service is the name, so that the record holds for a service that is removed and created again.
+// Claim says that a service, or one of its slots, uses a Holding of the node that has the claim. Only the leader writes
+// claims, so they can be trusted where a node's report cannot.
+type Claim struct {
+	// Service is the name, so that the claim holds for a service that is removed and created again.
 	Service string `json:"Service"`
-	// Slot is 0 for a volume that all replicas share.
+	// Slot is 0 for a volume that all replicas share, and for a global service.
 	Slot int `json:"Slot,omitempty"`
-	// Kind is empty for a named volume. Name is the volume's name, or else DataPath.Path.
+	// Kind is empty for a named volume. Name is the volume's name, or else DataPath.Path. It has no templates.
 	Kind PathKind `json:"Kind,omitempty"`
 	Name string   `json:"Name"`
+}
+
+// CompareClaims is the order of Node.Claims.
+func CompareClaims(a, b Claim) int {
+	return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.Kind, b.Kind),
+		cmp.Compare(a.Name, b.Name))
+}
+
+// NodeClaim is a Claim with its node.
+type NodeClaim struct {
+	Claim
+	Node *Node
 }
 
 // SharesVolumes reports whether all replicas of a service use one volume for each name, together with the other
@@ -43,7 +56,7 @@ func SharesVolumes(spec *swarm.ServiceSpec) bool {
 
 // usedBy reports whether a service is known to use this node's volume of a name, rather than another node's.
 func (n *Node) usedBy(service, volume string) bool {
-	return slices.Contains(n.Records, DataRecord{Service: service, Name: volume}) ||
+	return slices.Contains(n.Claims, Claim{Service: service, Name: volume}) ||
 		slices.Contains(n.UsedDuplicates, UsedDuplicate{Volume: volume, Service: service})
 }
 
