@@ -102,6 +102,13 @@ func (m *member) save() error {
 	return nil
 }
 
+// level returns the swarm's level, as far as the node knows.
+func (m *member) level() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.Level
+}
+
 // setLevel records the swarm's level on disk, because an older binary must not start with this node's data.
 func (m *member) setLevel(level int) {
 	m.mu.Lock()

@@ -167,6 +167,7 @@ func (m *membership) buildSession() (err error) {
 	m.facts = facts.New(facts.Config{
 		Settings:   m.settings,
 		Level:      m.takeover.level,
+		SwarmLevel: m.member.level,
 		Engine:     reportedEngine{m.executor, m.ledger},
 		StartError: m.builtin.startError,
 		HasSets:    func() bool { return m.volumes.HasSets() },
@@ -207,10 +208,17 @@ func (m *membership) buildSession() (err error) {
 		Trust:     m.session.trust,
 		Connected: m.session.setConnected,
 		Logger:    m.settings.Logger,
-		Level:     m.session.setLevel,
+		Level:     m.setLevel,
 		Watch:     m.facts.WatchSources,
 	})
 	return err
+}
+
+// setLevel takes the swarm's level, on which the node's report of its paths depends.
+func (m *membership) setLevel(level int) {
+	m.session.setLevel(level)
+	m.facts.VolumesChanged()
+	m.facts.Changed()
 }
 
 // buildBackend constructs what answers the API for this membership.

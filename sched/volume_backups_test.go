@@ -39,9 +39,18 @@ func (s *scenario) backupCommand(f []string) (printed string) {
 		return ""
 	case "in-place":
 		return s.setsInPlace()
-	case "found": // found NODE PATH MIB|ERROR: the node has looked at a path, and has 100 MiB free
+	case "found": // found NODE PATH MIB|uncounted|shared|ERROR: the node has looked at a path
 		s.changeNode(f[1], func(n *state.Node) { reportPath(n, f[2], f[3]) })
 		return ""
+	case "free": // free NODE GIB: the node has that much room for snapshots, instead of 100 MiB
+		gib, _ := strconv.ParseInt(f[2], 10, 64)
+		s.changeNode(f[1], func(n *state.Node) { n.Disk.Snapshots = gib << 30 })
+		return ""
+	case "old-level":
+		c.Level = state.Oldest
+	case "upgraded":
+		c.Level = state.Level
+		c.Backups.Upgraded = s.clock.Now()
 	case "give-up": // give-up VOLUME@NODE
 		set, _ := v.FindVolumeSet(volumeRef(f[1]))
 		s.applyAny(VolumePlanner(v, s.clock.Now()).GiveUp(set))
@@ -96,12 +105,18 @@ func (s *scenario) setsInPlace() string {
 func reportPath(n *state.Node, at, result string) {
 	found := state.MachinePath{Path: at, Err: result}
 	if mib, err := strconv.ParseInt(result, 10, 64); err == nil {
-		found = state.MachinePath{Path: at, Size: mib << 20}
+		found = state.MachinePath{Path: at, Size: mib << 20, Counted: true}
+	}
+	switch result {
+	case "uncounted":
+		found = state.MachinePath{Path: at}
+	case "shared":
+		found = state.MachinePath{Path: at, Shared: true}
 	}
 
 	n.MachinePaths = slices.DeleteFunc(n.MachinePaths, func(m state.MachinePath) bool { return m.Path == at })
 	n.MachinePaths = append(n.MachinePaths, found)
-	n.Disk.Snapshots = 100 << 20
+	n.Disk.Snapshots = max(n.Disk.Snapshots, 100<<20)
 }
 
 // volumeRef replaces a path with its name, as the command does.

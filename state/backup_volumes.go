@@ -44,13 +44,15 @@ func (d Data) Backup(labels map[string]string) BackupChoice {
 		return BackupLeftOut
 	case asked == "true":
 		return BackupAlways
-	case d.Kind == DataMachine:
-		return BackupLeftOut
-	case d.Kind == DataProject && d.Path != "":
+	case d.Path != "":
 		return BackupIfItFits
 	}
 	return BackupAlways
 }
+
+// MaxUpgradedPath is the size up to which the path of a service from before Backups.Upgraded joins the backup by
+// itself. Nobody expects an upgrade to begin a large upload.
+const MaxUpgradedPath = 1 << 30
 
 // OnlyEnablesOptions reports whether a service may have LabelVolumeBackup only because its options for snapshots need
 // that, as `deploy` then sets it by itself. The label then says nothing about paths of the machine.
@@ -152,14 +154,17 @@ const (
 	GapImage     GapCause = "image"      // no registry has the image
 	GapFiles     GapCause = "files"      // a project's files are in an image; Name is their path in the task
 
-	GapTooLarge GapCause = "too-large" // a project's path does not fit, and the user has not decided (BackupIfItFits)
-	GapMachine  GapCause = "machine"   // DataMachine
-	GapShared   GapCause = "shared"    // DataShared
-	GapDropped  GapCause = "dropped"   // DataDropped; Name is its path in the task
+	GapTooLarge  GapCause = "too-large" // a path does not fit, and the user has not decided (BackupIfItFits)
+	GapUndecided GapCause = "undecided" // a path may exceed MaxUpgradedPath, and the user has not decided
+	GapShared    GapCause = "shared"    // DataShared, or a MachinePath that is Shared
+	GapDropped   GapCause = "dropped"   // DataDropped; Name is its path in the task
+
+	// GapOfOldRule is only read, from the rehearsals and answers of 0.7, which left out the paths outside a project.
+	GapOfOldRule GapCause = "machine"
 )
 
 // IsMissing reports whether the gap's data belongs in the backup. A rehearsal then fails. Otherwise the data is left
 // out by a rule or by the user, and is only listed.
 func (g BackupGap) IsMissing() bool {
-	return !slices.Contains([]GapCause{GapOptedOut, GapMachine, GapShared, GapDropped}, g.Cause)
+	return !slices.Contains([]GapCause{GapOptedOut, GapShared, GapDropped, GapOfOldRule}, g.Cause)
 }

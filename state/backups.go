@@ -13,6 +13,8 @@ type Backups struct {
 	Key   []byte `json:"Key"`
 	// Volumes is set if volumes go to the store, too: see Data.Backup.
 	Volumes bool `json:"Volumes,omitempty"`
+	// Upgraded is when the swarm got feature.AllPaths, if its backups included volumes by then.
+	Upgraded time.Time `json:"Upgraded,omitzero"`
 	// Images is set if the images that no registry has go to the store, too.
 	Images bool `json:"Images,omitempty"`
 	// NamedImages are those images, by their names in services, hooks and secrets. The leader keeps it up to date.

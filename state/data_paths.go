@@ -238,6 +238,10 @@ type MachinePath struct {
 	Path string `json:"Path"`
 	// Size is about the bytes of its files. The node may stop counting once that is more than Disk.Snapshots.
 	Size int64 `json:"Size,omitempty"`
+	// Counted is set if the node has counted the files. It does that only where the size decides about the backup.
+	Counted bool `json:"Counted,omitempty"`
+	// Shared is set for a path outside the project that is on a network file system.
+	Shared bool `json:"Shared,omitempty"`
 	// Err is why the node cannot read it.
 	Err string `json:"Err,omitempty"`
 }

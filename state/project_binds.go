@@ -27,16 +27,13 @@ func DeployOrigin(host, dir string) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(host+"\x00"+dir)))[:16]
 }
 
-// SetProjectBinds records which sources of a service's bind mounts are paths of its project. An empty list is recorded
-// only where it says something: that a path which tasks write to is not the project's.
+// SetProjectBinds records which sources of a service's bind mounts are paths of its project, if any are.
 func SetProjectBinds(spec *swarm.ServiceSpec, sources []string) {
-	writesToMachine := slices.ContainsFunc(DataOf(spec, nil), func(d Data) bool { return d.Kind == DataMachine })
-	if len(sources) == 0 && !writesToMachine {
+	if len(sources) == 0 {
 		return
 	}
 
-	list := append([]string{}, sources...)
-	slices.Sort(list)
+	list := slices.Sorted(slices.Values(sources))
 	text, _ := json.Marshal(slices.Compact(list)) // strings always have an encoding
 	setProjectBinds(spec, string(text))
 }

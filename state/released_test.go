@@ -15,6 +15,10 @@ import (
 // level: "service Spec.Shield": "agent/manager/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
 var unreleased = map[string]string{
+	"cluster Backups.Upgraded":  "agent/manager sets it together with feature.AllPaths",
+	"node MachinePaths.Counted": "agent/node/facts reports it with feature.AllPaths",
+	"node MachinePaths.Shared":  "agent/node/facts reports it with feature.AllPaths",
+
 	"service GuardedPorts": "agent/manager/control sets it with feature.GuardedPorts",
 }
 

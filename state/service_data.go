@@ -9,7 +9,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
-	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // LabelProjectBinds is a JSON list of the sources of a service's bind mounts that are paths of its Compose project,
@@ -22,13 +21,12 @@ type DataKind string
 // The kinds of Data. The first four are the service's own data: its tasks never start without it, and the swarm's
 // backup includes it.
 const (
-	DataNamed    DataKind = "named"    // a named volume on the node's own disk
-	DataProject  DataKind = "project"  // a path of the project, in a volume or on the machine
-	DataUnnamed  DataKind = "unnamed"  // an unnamed volume that a slot keeps, and that a task has changed
-	DataDatabase DataKind = "database" // a path of the machine in which a database server keeps its files
+	DataNamed   DataKind = "named"   // a named volume on the node's own disk
+	DataProject DataKind = "project" // a path of the project, in a volume or on the machine
+	DataBind    DataKind = "bind"    // another path of the machine
+	DataUnnamed DataKind = "unnamed" // an unnamed volume that a slot keeps, and that a task has changed
 
 	DataCache   DataKind = "cache"   // like DataUnnamed, but at a path for temporary files or logs
-	DataMachine DataKind = "machine" // any other path of the machine that tasks can write to
 	DataShared  DataKind = "shared"  // storage that is not on the node's own disk, and that tasks can write to
 	DataDropped DataKind = "dropped" // an unnamed volume that ends with its task
 )
@@ -48,15 +46,13 @@ type Data struct {
 
 // IsOwn reports whether the data is the service's own, which nothing may leave out unless the user says so.
 func (d Data) IsOwn() bool {
-	return d.Kind == DataNamed || d.Kind == DataProject || d.Kind == DataUnnamed || d.Kind == DataDatabase
+	return d.Kind == DataNamed || d.Kind == DataProject || d.Kind == DataBind || d.Kind == DataUnnamed
 }
 
 // DataOf returns the data of a service. It is the only place that decides what that is: placement, moves, replication,
 // backups, pruning and `status` all ask it.
 //
 // paths are the Node.Paths of one node. With nil, the result has only what the spec shows, and so no unnamed volumes.
-// Sockets, the machine's own files, and what tasks only read outside the project, are no data, unless
-// LabelMountBackup includes the latter.
 func DataOf(spec *swarm.ServiceSpec, paths []DataPath) (all []Data) {
 	c := spec.TaskTemplate.ContainerSpec
 	if c == nil {
@@ -107,16 +103,22 @@ func volumeKind(m mount.Mount) DataKind {
 	return DataShared
 }
 
-// systemPath matches the sources of bind mounts that belong to the machine, and hold no data of a service.
-var systemPath = lazyregexp.New(`^/((dev|proc|sys|run|var/run|tmp/\.X11-unix)(/.*)?|etc/(localtime|timezone))?$`)
+var (
+	// kernelPath matches the root, and the paths of devices, processes and the time zone. They are never data.
+	kernelPath = lazyregexp.New(`^/((dev|proc|sys|run|var/run|tmp/\.X11-unix)(/.*)?|etc/(localtime|timezone))?$`)
+	// systemPath matches the directories that belong to the machine or to a user, and not to a service.
+	systemPath = lazyregexp.New(`^/(etc|home(/[^/]+)?|root|var/lib|(tmp|var/log)(/.*)?)$`)
+)
 
+// bindKind returns the kind of a bind mount's data. A path that tasks can write to is data, unless it is the system's.
+// Any path is data if it is the project's, if its node has recorded it, or if the user asks for its backup.
 func bindKind(spec *swarm.ServiceSpec, d Data, paths []DataPath) DataKind {
-	if systemPath.MatchString(d.Path) || socketPath.MatchString(d.Path) {
+	if kernelPath.MatchString(d.Path) || socketPath.MatchString(d.Path) {
 		return ""
 	}
 
 	isShared := spec.Labels[LabelSharedBinds] == "true"
-	isCreated := slices.ContainsFunc(paths,
+	isRecorded := slices.ContainsFunc(paths,
 		func(p DataPath) bool { return p.Kind == PathDirectory && p.Path == d.Path })
 
 	switch {
@@ -124,14 +126,16 @@ func bindKind(spec *swarm.ServiceSpec, d Data, paths []DataPath) DataKind {
 		return ""
 	case isShared:
 		return DataShared
-	case !d.ReadOnly && dbimage.KeepsFilesAt(spec.TaskTemplate.ContainerSpec.Image, d.Target):
-		return DataDatabase
-	case isCreated || slices.Contains(ProjectBinds(spec.Labels), d.Path):
+	case slices.Contains(ProjectBinds(spec.Labels), d.Path):
 		return DataProject
-	case d.ReadOnly && spec.Labels[LabelMountBackup+d.Target] != "true":
+	case isRecorded, spec.Labels[LabelMountBackup+d.Target] == "true":
+		return DataBind
+	case d.ReadOnly:
+		return ""
+	case systemPath.MatchString(d.Path) && d.Backup(spec.Labels) != BackupAlways:
 		return ""
 	}
-	return DataMachine
+	return DataBind
 }
 
 // ProjectBinds returns the paths in a service's LabelProjectBinds. It ignores a label that is no such list.

@@ -41,16 +41,15 @@ func TestDataOf(t *testing.T) {
 		"NFS that is only read":    {mount: readOnly(volume(nfs))},
 		"a project's bind mount":   {labels: project, mount: bind("/srv/shop/data/", "/d"), want: DataProject},
 		"a project's settings":     {labels: project, mount: readOnly(bind("/srv/shop/data", "/d")), want: DataProject},
-		"a machine's path":         {labels: project, mount: bind("/mnt/media", "/media"), want: DataMachine},
+		"a machine's path":         {labels: project, mount: bind("/mnt/media", "/media"), want: DataBind},
 		"a path that is only read": {mount: readOnly(bind("/mnt/media", "/media"))},
 		"a socket":                 {mount: bind("/srv/agent.sock", "/agent.sock")},
 		"the root directory":       {mount: bind("/", "/host")},
 		"shared bind mounts":       {labels: sharedBinds, mount: bind("/mnt/media", "/media"), want: DataShared},
-		"a database by its path":   {mount: bind("/mnt/db", "/var/lib/mysql"), want: DataDatabase},
-		"a database by its image":  {image: "redis:7", mount: bind("/mnt/db", "/data"), want: DataDatabase},
-		"a database's dumps":       {image: "postgres:18", mount: bind("/mnt/dumps", "/dumps"), want: DataMachine},
-		"a created directory": {
-			mount: bind("/srv/x", "/x"), path: DataPath{Kind: PathDirectory, Path: "/srv/x"}, want: DataProject,
+		"a database":               {image: "postgres:18", mount: bind("/mnt/db", "/var/lib/postgresql"), want: DataBind},
+		"an unknown image":         {image: "vault", mount: bind("/srv/vault", "/data"), want: DataBind},
+		"what another service writes": {
+			mount: readOnly(bind("/srv/x", "/x")), path: DataPath{Kind: PathDirectory, Path: "/srv/x"}, want: DataBind,
 		},
 		"a changed unnamed volume": {path: kept("/data"), want: DataUnnamed},
 		"an unchanged one":         {path: DataPath{Kind: PathKept, Service: "app", Path: "/data", Unused: true}},
@@ -81,6 +80,39 @@ func TestDataOf(t *testing.T) {
 	}
 }
 
+func TestSystemDirectoriesAreNoData(t *testing.T) {
+	isData := func(source string, labels map[string]string, recorded ...DataPath) bool {
+		spec := &swarm.ServiceSpec{}
+		spec.Labels = labels
+		spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
+			Mounts: []mount.Mount{{Type: mount.TypeBind, Source: source, Target: "/in"}},
+		}
+		return len(DataOf(spec, recorded)) > 0
+	}
+
+	for source, want := range map[string]bool{
+		"/etc": false, "/home": false, "/home/ada": false, "/root": false, "/var/lib": false, "/tmp": false,
+		"/tmp/x": false, "/var/log": false, "/var/log/app": false,
+		"/etc/letsencrypt": true, "/home/ada/notes": true, "/root/db": true, "/var/lib/app": true, "/tmpdata": true,
+	} {
+		if got := isData(source, nil); got != want {
+			t.Errorf("%s is data: %t, want %t", source, got, want)
+		}
+
+		// The last release has backed these up.
+		for _, labels := range []map[string]string{
+			{LabelProjectBinds: `["` + source + `"]`}, {LabelVolumeBackup: "true"}, {LabelMountBackup + "/in": "true"},
+		} {
+			if !isData(source, labels) {
+				t.Errorf("%s is no data with the labels %v", source, labels)
+			}
+		}
+		if !isData(source, nil, DataPath{Kind: PathDirectory, Path: source}) {
+			t.Errorf("%s is no data although its node has recorded it", source)
+		}
+	}
+}
+
 func TestBackupChoice(t *testing.T) {
 	const media = LabelMountBackup + "/media"
 
@@ -91,21 +123,23 @@ func TestBackupChoice(t *testing.T) {
 	}{
 		"a volume":              {kind: DataNamed, want: BackupAlways},
 		"a cache":               {kind: DataCache, want: BackupAlways},
-		"a database":            {kind: DataDatabase, want: BackupAlways},
 		"a project's directory": {kind: DataProject, want: BackupIfItFits},
-		"a machine's path":      {kind: DataMachine, want: BackupLeftOut},
-		"one that is asked for": {map[string]string{LabelVolumeBackup: "true"}, DataMachine, BackupAlways},
+		"a machine's path":      {kind: DataBind, want: BackupIfItFits},
+		"one that is asked for": {map[string]string{LabelVolumeBackup: "true"}, DataBind, BackupAlways},
 		"shared storage":        {map[string]string{LabelVolumeBackup: "true"}, DataShared, BackupLeftOut},
-		"an exempt service":     {map[string]string{LabelVolumeBackup: "false"}, DataDatabase, BackupDeclined},
+		"an exempt service":     {map[string]string{LabelVolumeBackup: "false"}, DataBind, BackupDeclined},
 		"an exempt mount":       {map[string]string{media: "false"}, DataProject, BackupDeclined},
 		"the label that options need": {
-			map[string]string{LabelVolumeBackup: "true", LabelVolumeOffSiteEvery: "5m"}, DataMachine, BackupLeftOut,
+			map[string]string{LabelVolumeBackup: "true", LabelVolumeOffSiteEvery: "5m"}, DataBind, BackupIfItFits,
 		},
 		"the mount's label wins": {
 			map[string]string{LabelVolumeBackup: "false", media: "true"}, DataProject, BackupAlways,
 		},
 	} {
 		d := Data{Kind: c.kind, Target: "/media", Path: "/srv/media"}
+		if c.kind == DataNamed || c.kind == DataCache {
+			d.Path, d.Volume = "", "media"
+		}
 
 		if got := d.Backup(c.labels); got != c.want {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)

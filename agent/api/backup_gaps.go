@@ -67,9 +67,11 @@ func (g Gap) Why() string {
 		return "its backup begins when its node is ready and has reported it"
 	case state.GapTooLarge:
 		return g.sizeText() + " would take more than half of its node's free disk"
+	case state.GapUndecided:
+		return "the upgrade adds only paths that are known to have at most " + units.BytesSize(state.MaxUpgradedPath)
 	case state.GapOptedOut:
 		return "service " + g.Service + " exempts it with `x-backup: false`"
-	case state.GapMachine:
+	case state.GapOfOldRule:
 		return "it is outside the project; `x-backup: true` on the mount includes it"
 	case state.GapShared:
 		return "it is on storage that is not the node's own"
@@ -102,7 +104,7 @@ func (g Gap) Remedy() (advice, command string) {
 		return "make it readable, or exempt it with `x-backup: false` on the mount", inspect
 	case g.Cause == state.GapStateOnly:
 		return "include volumes", "meshswarm backup --volumes"
-	case g.Cause == state.GapTooLarge:
+	case g.Cause == state.GapTooLarge || g.Cause == state.GapUndecided:
 		return "decide with `x-backup: true` or `x-backup: false` on the mount, and deploy again", inspect
 	}
 	return "exempt it with `x-backup: false` on the mount", inspect

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // raftNode is what a manager needs of raft.
@@ -211,8 +212,7 @@ func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 	if old == nil || known <= view.Level() {
 		return false
 	}
-	next := old.Clone()
-	next.Level = known
+	next := atLevel(old, known, time.Now())
 
 	err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: old.Modified})
 	switch {
@@ -223,6 +223,18 @@ func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 		c.log.Warn("raise the swarm's level", "err", err)
 	}
 	return err != nil
+}
+
+// atLevel returns the swarm with a higher level.
+func atLevel(old *state.Cluster, level int, now time.Time) *state.Cluster {
+	next := old.Clone()
+	next.Level = level
+
+	addsPaths := feature.AllPaths.At(level) && !feature.AllPaths.At(old.Level)
+	if addsPaths && next.Backups != nil && next.Backups.Volumes {
+		next.Backups.Upgraded = now.UTC()
+	}
+	return next
 }
 
 // reconcileLoop calls reconcile at once, and after each change of the store for which due returns true, until ctx ends.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -37,6 +38,24 @@ func TestLevelRises(t *testing.T) {
 		}
 		if got := commonLevel(store.View(), c.limit); got != c.want {
 			t.Errorf("%s: level %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestBackupsRememberTheUpgrade(t *testing.T) {
+	for name, c := range map[string]struct {
+		level         int
+		volumes, want bool
+	}{
+		"with volumes":    {level: state.Oldest, volumes: true, want: true},
+		"without volumes": {level: state.Oldest},
+		"a later upgrade": {level: state.Level, volumes: true},
+	} {
+		old := &state.Cluster{Level: c.level, Backups: &state.Backups{Volumes: c.volumes}}
+
+		got := atLevel(old, c.level+1, time.Now()).Backups.Upgraded
+		if got.IsZero() == c.want {
+			t.Errorf("%s: Upgraded = %v, want a time: %t", name, got, c.want)
 		}
 	}
 }

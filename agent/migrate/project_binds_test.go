@@ -17,7 +17,7 @@ func TestProjectBindsOfExistingStacks(t *testing.T) {
 	const all = "/srv/app/data /srv/app/conf:ro /srv/app/.ssh:ro /srv/other /mnt/media"
 	for name, c := range map[string]struct {
 		origin, binds, followed string
-		sent, noHistory         bool
+		noHistory               bool
 		want                    string
 	}{
 		"deployed on a node": {
@@ -30,11 +30,9 @@ func TestProjectBindsOfExistingStacks(t *testing.T) {
 			origin: state.DeployOrigin("node1", "/srv/app"), binds: "/srv/app /srv/shared:ro",
 			followed: "/in/srv/shared=1", want: `["/srv/app","/srv/shared"]`,
 		},
-		"an unknown machine":             {binds: all, want: `["/srv/app/data","/srv/other"]`},
-		"a directory named like a stack": {binds: "/mnt/Shop/conf:ro /etc/ssl:ro", want: `["/mnt/Shop/conf"]`},
-		"deployed from a laptop":         {binds: all, sent: true, want: `[]`},
-		"only the machine's files":       {binds: "/var/run/docker.sock /etc/ssl:ro"},
-		"deployed by Docker":             {binds: all, noHistory: true},
+		"an unknown machine":       {binds: all},
+		"only the machine's files": {binds: "/var/run/docker.sock /etc/ssl:ro"},
+		"deployed by Docker":       {binds: all, noHistory: true},
 	} {
 		container := &swarm.ContainerSpec{
 			Image: "app", Labels: map[string]string{projectfiles.LabelBoundFiles: c.followed},
@@ -43,11 +41,6 @@ func TestProjectBindsOfExistingStacks(t *testing.T) {
 			source, isReadOnly := strings.CutSuffix(bind, ":ro")
 			container.Mounts = append(container.Mounts,
 				mount.Mount{Type: mount.TypeBind, Source: source, Target: "/in" + source, ReadOnly: isReadOnly})
-		}
-		if c.sent {
-			options := &mount.VolumeOptions{Labels: map[string]string{state.LabelProjectPath: "./uploads"}}
-			container.Mounts = append(container.Mounts,
-				mount.Mount{Type: mount.TypeVolume, Source: "shop_uploads", Target: "/uploads", VolumeOptions: options})
 		}
 
 		s := &state.Service{ID: "web"}

@@ -21,12 +21,12 @@ func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 
 	for _, n := range p.View.Nodes() {
 		items := data.items[n.ID]
-		tooLarge := p.selectItems(n, items).tooLarge
+		refused := p.selectItems(n, items).refused
 
 		for _, it := range items {
 			var g state.BackupGap
 			if it.path != "" {
-				g = p.pathGap(n, it, tooLarge)
+				g = p.pathGap(n, it, refused[it.path])
 			} else {
 				g.Cause = p.volumeGap(n, it)
 			}
@@ -92,21 +92,20 @@ func unreachableGap(u use) state.BackupGap {
 	return g
 }
 
-// pathGap returns why a path of a node is not backed up. It has no Cause if the path is.
-func (p *Planner) pathGap(n *state.Node, it *item, tooLarge []string) (g state.BackupGap) {
+// pathGap returns why a path of a node is not backed up. It has no Cause if the path is. refused is the
+// cause that selectPaths has given, if any.
+func (p *Planner) pathGap(n *state.Node, it *item, refused state.GapCause) (g state.BackupGap) {
 	found := cmp.Or(machinePath(n, it.path), &state.MachinePath{})
 	g.Size = found.Size
 
-	switch choice := p.pathChoice(n, it); {
+	switch choice, _ := it.choice(); {
 	case goesOffSite(p.setWithPath(n, it.path)) && found.Err == "":
 	case choice == state.BackupDeclined:
 		g.Cause = state.GapOptedOut
-	case choice == state.BackupLeftOut:
-		g.Cause = state.GapMachine
-	case p.storeID() == "":
+	case p.storeID() == "" && refused != state.GapShared:
 		g.Cause = state.GapStateOnly
-	case slices.Contains(tooLarge, it.path):
-		g.Cause = state.GapTooLarge
+	case refused != "":
+		g.Cause = refused
 	default:
 		g.Cause, g.Err = state.GapNotYet, found.Err
 	}

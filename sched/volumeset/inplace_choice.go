@@ -6,14 +6,15 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // selection is what a node's sets in place should have.
 type selection struct {
 	// members are in the order of their names. A path includes the uses of the paths below it.
 	members []*item
-	// tooLarge are the paths that would join if they fitted.
-	tooLarge []string
+	// refused says why a path does not join by itself.
+	refused map[string]state.GapCause
 }
 
 // selectItems decides which of a node's items belong in sets in place.
@@ -28,8 +29,8 @@ func (p *Planner) selectItems(n *state.Node, items []*item) (chosen selection) {
 		}
 	}
 
-	joined, tooLarge := p.selectPaths(n, paths)
-	chosen.tooLarge = tooLarge
+	joined, refused := p.selectPaths(n, paths)
+	chosen.refused = refused
 
 	for _, outer := range outermost(joined) {
 		member := &item{name: outer.name, path: outer.path}
@@ -86,28 +87,34 @@ func (p *Planner) isPerNode(n *state.Node, it *item) bool {
 	return isUndecided && it.uses[0].task == nil
 }
 
-// selectPaths returns the paths of a node that are backed up, including nested ones, and those that do not fit.
-// Snapshots are stored on the node first, so the paths that join by themselves may fill only half of its free disk. The
-// smallest come first.
-func (p *Planner) selectPaths(n *state.Node, paths []*item) (joined []*item, tooLarge []string) {
+// selectPaths returns the paths of a node that are backed up, including nested ones, and why others are not. Snapshots
+// are stored on the node first, so the paths that join by themselves may fill only half of its free disk. The smallest
+// come first.
+func (p *Planner) selectPaths(n *state.Node, paths []*item) (joined []*item, refused map[string]state.GapCause) {
+	refused = map[string]state.GapCause{}
+
 	var candidates []*item
 	for _, it := range paths {
 		found := machinePath(n, it.path)
 		set := p.setWithPath(n, it.path)
 
-		switch choice := p.pathChoice(n, it); {
-		case choice != state.BackupAlways && choice != state.BackupIfItFits:
+		switch choice, _ := it.choice(); {
+		case choice == state.BackupDeclined:
 		case found != nil && found.Err != "":
 			// It would fail the snapshots of its set. That is right only if they would otherwise lose data.
 			if set != nil && hasSnapshots(set) && it.isWritten() {
 				joined = append(joined, it)
 			}
-		case set != nil, it.is(state.DataDatabase):
+		case set != nil:
 			joined = append(joined, it)
 		case found == nil:
 		case choice == state.BackupAlways:
 			joined = append(joined, it)
-		case n.Disk.Snapshots > 0:
+		case found.Shared:
+			refused[it.path] = state.GapShared
+		case p.isAddedByUpgrade(it) && (!found.Counted || found.Size > state.MaxUpgradedPath):
+			refused[it.path] = state.GapUndecided
+		case p.hasSize(n, it, found) && n.Disk.Snapshots > 0:
 			candidates = append(candidates, it)
 		}
 	}
@@ -120,21 +127,31 @@ func (p *Planner) selectPaths(n *state.Node, paths []*item) (joined []*item, too
 		if isStoredAnyway || p.unstoredBytes(n, with) <= n.Disk.Snapshots/2 {
 			joined = with
 		} else {
-			tooLarge = append(tooLarge, it.path)
+			refused[it.path] = state.GapTooLarge
 		}
 	}
 
-	return joined, tooLarge
+	return joined, refused
 }
 
-// pathChoice is item.choice for a path. A restored path stays in the backup, although its new node may not know that
-// the swarm had created it.
-func (p *Planner) pathChoice(n *state.Node, it *item) state.BackupChoice {
-	choice, _ := it.choice()
-	if s := p.View.VolumeSetOn(n.ID, it.name); choice == state.BackupLeftOut && s != nil && wasRestored(s) {
-		return state.BackupAlways
+// isAddedByUpgrade reports whether a path outside the project has a service from before state.Backups.Upgraded.
+func (p *Planner) isAddedByUpgrade(it *item) bool {
+	backups := p.View.Cluster().Backups
+	if backups == nil || it.is(state.DataProject) {
+		return false
 	}
-	return choice
+	return slices.ContainsFunc(it.uses, func(u use) bool { return u.service.CreatedAt.Before(backups.Upgraded) })
+}
+
+// hasSize reports whether the size that a node has reported can decide about a path. A swarm without feature.AllPaths
+// has no reports that are Counted, and backs up a project's paths and the recorded directories.
+func (p *Planner) hasSize(n *state.Node, it *item, found *state.MachinePath) bool {
+	if found.Counted || it.is(state.DataProject) {
+		return true
+	}
+
+	isIt := func(at state.DataPath) bool { return at.Kind == state.PathDirectory && at.Path == it.path }
+	return !feature.AllPaths.At(p.View.Level()) && slices.ContainsFunc(n.Paths, isIt)
 }
 
 // unstoredBytes returns the size of those of the paths that have no snapshot on their node yet.

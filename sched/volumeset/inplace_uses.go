@@ -289,7 +289,7 @@ func (it *item) choice() (state.BackupChoice, use) {
 
 	writers := slices.DeleteFunc(slices.Clone(it.uses), func(u use) bool { return u.ReadOnly })
 	if len(writers) > 0 {
-		if u := slices.MinFunc(writers, byChoice); of(u) != state.BackupLeftOut {
+		if u := slices.MinFunc(writers, byChoice); of(u) == state.BackupDeclined {
 			return of(u), u
 		}
 	}

@@ -6,9 +6,14 @@ const nextRelease = "0.8"
 // table has a row for each feature of the unreleased level. A release raises state.Oldest, and its rows are deleted
 // together with the branches that ask for them. A row that other code asks for is a variable.
 var table = []*Feature{
+	AllPaths,
 	FixedAddresses,
 	GuardedPorts,
 }
+
+// AllPaths makes every path of the machine that tasks write to their data. The last release would upload such a path
+// whatever its size, if a node reported it.
+var AllPaths = &Feature{Since: 8, name: "the backup of all writable paths"}
 
 // FixedAddresses are the virtual IPs that a service chooses itself.
 var FixedAddresses = &Feature{Since: 8, name: "a fixed address"}

@@ -12,11 +12,12 @@ import (
 func TestGapProblems(t *testing.T) {
 	for cause, want := range map[state.GapCause]string{
 		state.GapTooLarge:    "warning meshswarm service inspect --pretty app",
+		state.GapUndecided:   "warning meshswarm service inspect --pretty app",
 		"of a newer manager": "warning meshswarm service inspect --pretty app",
 		state.GapImage:       "warning meshswarm backup --images",
 		state.GapNotYet:      "info meshswarm status",
 		state.GapOptedOut:    "",
-		state.GapMachine:     "",
+		state.GapOfOldRule:   "",
 		state.GapShared:      "",
 		state.GapDropped:     "",
 	} {

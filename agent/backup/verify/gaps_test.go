@@ -27,9 +27,10 @@ func TestGaps(t *testing.T) {
 		state.GapImage:     "`meshswarm backup --images`",
 		state.GapFiles:     "`meshswarm backup --images`",
 		state.GapTooLarge:  "`x-backup: true` or `x-backup: false`",
+		state.GapUndecided: "`x-backup: true` or `x-backup: false`",
 		state.GapNotYet:    "wait until it has arrived",
 		state.GapOptedOut:  "",
-		state.GapMachine:   "",
+		state.GapOfOldRule: "",
 		state.GapShared:    "",
 		state.GapDropped:   "",
 	} {

@@ -53,7 +53,10 @@ type describer interface {
 // Config says where the facts come from.
 type Config struct {
 	// Level returns the level of the swarm that the node supports.
-	Level    func() int
+	Level func() int
+	// SwarmLevel returns the level that the swarm has, as far as the node knows. The default is this program's.
+	SwarmLevel func() int
+
 	Settings config.Settings
 	Engine   describer
 	// StartError returns why no container can start; "" if one can.
@@ -96,6 +99,10 @@ type Facts struct {
 
 // New constructs the facts of a node that has not looked at itself yet.
 func New(c Config) *Facts {
+	if c.SwarmLevel == nil {
+		c.SwarmLevel = func() int { return state.Level }
+	}
+
 	s := c.Settings
 	return &Facts{
 		Config:     c,
@@ -123,7 +130,7 @@ func (f *Facts) Get() dispatch.Facts {
 	case <-f.looked:
 	case <-time.After(firstLook):
 	}
-	level := f.Level()
+	level, swarmLevel := f.Level(), f.SwarmLevel()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := f.current
@@ -133,6 +140,7 @@ func (f *Facts) Get() dispatch.Facts {
 	state.SetProgram(&c.Description, state.Program{Version: f.Settings.Version, Level: level})
 	c.PortErrors = maps.Clone(c.PortErrors)
 	c.BindSources = maps.Clone(c.BindSources)
+	c.MachinePaths = forLevel(c.MachinePaths, swarmLevel)
 	c.Trusts = f.Trusts()
 	var givenUp bool
 	c.EngineError, givenUp = f.Watch.State()

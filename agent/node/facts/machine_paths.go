@@ -13,8 +13,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 const (
@@ -32,6 +34,8 @@ const (
 type pathWatch struct {
 	// needsSize is set if the path's size decides whether the backup includes it.
 	needsSize bool
+	// inProject is set for a project's path, which is backed up even from a network file system.
+	inProject bool
 	// source is what the node last found for a bind mount there, and epoch is the set's epoch. Both change when
 	// the path is created, removed or restored.
 	source state.BindSource
@@ -66,8 +70,11 @@ func (f *Facts) wantedPaths() map[string]pathWatch {
 				continue
 			}
 			path := t.ExpandPath(d.Path, node)
-			needsSize := wanted[path].needsSize || d.Backup(spec.Labels) == state.BackupIfItFits
-			wanted[path] = pathWatch{needsSize: needsSize, source: sources[path]}
+			wanted[path] = pathWatch{
+				needsSize: wanted[path].needsSize || d.Backup(spec.Labels) == state.BackupIfItFits,
+				inProject: wanted[path].inProject || d.Kind == state.DataProject,
+				source:    sources[path],
+			}
 		}
 	}
 
@@ -141,28 +148,48 @@ func (f *Facts) forgetPaths(wanted map[string]pathWatch) {
 func (f *Facts) watchPath(ctx context.Context, path string, w pathWatch) {
 	backoff := ctxtime.Backoff{First: firstMeasure, Max: lastMeasure}
 	for wait := backoff.First; ; wait = backoff.Next(wait) {
-		var limit int64
-		if w.needsSize {
-			limit = max(freeSpace("", f.Settings.DataDir).Snapshots, 1)
-		}
-
 		began := time.Now()
-		size, err := f.Measure(ctx, path, limit)
-		found := state.MachinePath{Path: path, Size: roundSize(size)}
-		if err != nil {
-			found = state.MachinePath{Path: path, Err: err.Error()}
-		}
+		found := f.measure(ctx, path, w)
 		if f.setPath(ctx, found) {
 			f.Changed()
 		}
 
-		if err != nil { // the user is told of it, and should soon see the effect of a remedy
+		if found.Err != "" { // the user is told of it, and should soon see the effect of a remedy
 			wait = min(wait, time.Minute)
 		}
 		if ctxtime.Sleep(ctx, max(wait, min(measureShare*time.Since(began), 24*time.Hour))) != nil {
 			return
 		}
 	}
+}
+
+// measure looks at a path once.
+func (f *Facts) measure(ctx context.Context, path string, w pathWatch) state.MachinePath {
+	isShared := !w.inProject && filesystem.OnNetwork(path)
+
+	var limit int64
+	if w.needsSize && !isShared {
+		limit = max(freeSpace("", f.Settings.DataDir).Snapshots, 1)
+	}
+
+	size, err := f.Measure(ctx, path, limit)
+	if err != nil {
+		return state.MachinePath{Path: path, Err: err.Error()}
+	}
+	return state.MachinePath{Path: path, Size: roundSize(size), Counted: limit > 0, Shared: isShared}
+}
+
+// forLevel returns the paths with only the fields that a swarm of this level stores.
+func forLevel(paths []state.MachinePath, level int) []state.MachinePath {
+	if feature.AllPaths.At(level) {
+		return paths
+	}
+
+	paths = slices.Clone(paths)
+	for i, p := range paths {
+		paths[i] = state.MachinePath{Path: p.Path, Size: p.Size, Err: p.Err}
+	}
+	return paths
 }
 
 // roundSize rounds a size up to four binary digits, and to a multiple of sizeStep.
@@ -187,7 +214,7 @@ func (f *Facts) setPath(ctx context.Context, found state.MachinePath) bool {
 		return false
 	case !isKnown:
 		all = slices.Insert(all, i, found)
-	case all[i].Err == found.Err && isAbout(found.Size, all[i].Size):
+	case standsFor(all[i], found):
 		return false
 	default:
 		all[i] = found
@@ -195,6 +222,14 @@ func (f *Facts) setPath(ctx context.Context, found state.MachinePath) bool {
 
 	f.current.MachinePaths = all
 	return true
+}
+
+// standsFor reports whether what the node has reported about a path is still good enough.
+func standsFor(reported, found state.MachinePath) bool {
+	if isAbout(found.Size, reported.Size) {
+		found.Size = reported.Size
+	}
+	return found == reported
 }
 
 // isAbout reports whether a reported size still stands for a new one. It has to shrink by a quarter, so that files

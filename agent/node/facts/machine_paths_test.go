@@ -45,9 +45,11 @@ func TestMachinePathsAreMeasured(t *testing.T) {
 			}
 		}
 
-		task := state.AssignedTask{ServiceLabels: map[string]string{state.LabelProjectBinds: `["/project"]`}}
+		task := state.AssignedTask{ServiceLabels: map[string]string{
+			state.LabelMountBackup + "/media{{.Task.Slot}}": "false",
+		}}
 		task.Task.Slot, task.Spec.ContainerSpec = 1, &swarm.ContainerSpec{}
-		for _, source := range []string{"/project", "/media{{.Task.Slot}}", "/gone", "/hangs", "/var/run/docker.sock"} {
+		for _, source := range []string{"/vault", "/media{{.Task.Slot}}", "/gone", "/hangs", "/var/run/docker.sock"} {
 			task.Spec.ContainerSpec.Mounts = append(task.Spec.ContainerSpec.Mounts,
 				mount.Mount{Type: mount.TypeBind, Source: source, Target: source})
 		}
@@ -55,16 +57,19 @@ func TestMachinePathsAreMeasured(t *testing.T) {
 
 		size.Store(1<<30 - 5)
 		f.Assign(state.Assignments{Tasks: map[string]state.AssignedTask{"t": task}})
-		want(0, 3, gone, media, state.MachinePath{Path: "/project", Size: 1 << 30})
+		want(0, 3, gone, media, state.MachinePath{Path: "/vault", Size: 1 << 30, Counted: true})
 
 		size.Store(900 << 20)
-		want(24*time.Hour, 3, gone, media, state.MachinePath{Path: "/project", Size: 1 << 30})
+		want(24*time.Hour, 3, gone, media, state.MachinePath{Path: "/vault", Size: 1 << 30, Counted: true})
 		if walks.Load() > 35 {
-			t.Errorf("the project was measured %d times in a day", walks.Load())
+			t.Errorf("the path was measured %d times in a day", walks.Load())
 		}
 
 		size.Store(2 << 30)
-		want(lastMeasure, 4, gone, media, state.MachinePath{Path: "/project", Size: 2 << 30})
+		want(lastMeasure, 4, gone, media, state.MachinePath{Path: "/vault", Size: 2 << 30, Counted: true})
+
+		f.SwarmLevel = func() int { return state.Oldest }
+		want(0, 4, gone, media, state.MachinePath{Path: "/vault", Size: 2 << 30})
 
 		f.Assign(state.Assignments{})
 		want(0, 4)

@@ -17,7 +17,7 @@ func TestProjectBindsAreRecorded(t *testing.T) {
 	}{
 		"on a node":           {volumes: "./data:/d, './conf:/c:ro', /mnt/media:/m", want: `["~/conf","~/data"]`},
 		"a login":             {volumes: "'./.ssh:/s:ro'"},
-		"the machine's path":  {volumes: "/mnt/media:/m", want: "[]"},
+		"the machine's path":  {volumes: "/mnt/media:/m"},
 		"from a laptop":       {volumes: "./data:/d", isRemote: true},
 		"left to the manager": {volumes: "./data:/d", isDeployer: true},
 	} {

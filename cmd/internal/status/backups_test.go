@@ -119,7 +119,7 @@ func TestCostOfPathsAndGaps(t *testing.T) {
 		},
 		BackupGaps: []state.BackupGap{
 			{Cause: state.GapOptedOut, Name: "copied", Service: "app", Node: "n1"},
-			{Cause: state.GapMachine, Name: "/mnt/media", Service: "app", Node: "n1"},
+			{Cause: state.GapShared, Name: "/mnt/media", Service: "app", Node: "n1"},
 			{Cause: state.GapImage, Name: "shop_web", Service: "app"},
 		},
 	}
@@ -129,7 +129,7 @@ func TestCostOfPathsAndGaps(t *testing.T) {
 
 	const want = `
 VOLUMES | OFF-SITE UPLOADS | LOSING ALL MACHINES NOW COSTS
-/mnt/media on n1 | none | everything, because it is outside the project; 'x-backup: true' on the mount includes it
+/mnt/media on n1 | none | everything, because it is on storage that is not the node's own
 /srv/db on n1 | every 1h | the last 5m
 copied | none | everything, because service app exempts it with 'x-backup: false'
 spool on n1 | every 1h | the last 5m

@@ -204,6 +204,7 @@ func (s *selection) cluster() *state.Cluster {
 	}
 	if c.Backups != nil {
 		out.Backups = &state.Backups{Store: c.Backups.Store, Volumes: c.Backups.Volumes}
+		out.Backups.Upgraded = c.Backups.Upgraded
 		out.Backups.Last = c.Backups.Last
 	}
 	if c.SiteAuthority != nil {
