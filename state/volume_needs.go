@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/docker/docker/api/types/mount"
+
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
@@ -16,17 +18,17 @@ type VolumeNeed struct {
 }
 
 // VolumeNeeds returns the needs for those of a node's volumes that have any. The node need not have reported them yet.
-func VolumeNeeds(v View, n *Node, names []string) (needs []VolumeNeed) {
-	users, ofSets := NewVolumeUsers(v, n), setVolumes(v, n)
+func (u *Usage) VolumeNeeds(n *Node, names []string) (needs []VolumeNeed) {
+	ofSets := setVolumes(u.view, n)
 	for _, name := range names {
-		services := users.Of(name)
+		services := u.ServicesIn(n, name)
 		if len(services) == 0 && !slices.Contains(ofSets, name) {
 			continue
 		}
 
 		need := VolumeNeed{Name: name}
 		for _, s := range services {
-			if users.awaits(s, name) {
+			if u.isAwaitedBy(u.Find(n.ID, name), s) {
 				need.AwaitedBy = append(need.AwaitedBy, s.ID)
 			}
 		}
@@ -37,13 +39,17 @@ func VolumeNeeds(v View, n *Node, names []string) (needs []VolumeNeed) {
 }
 
 // NeededVolumes returns the names that a prune on a node has to keep, including those that it has not reported yet.
-func NeededVolumes(v View, n *Node) []string {
-	users, names := NewVolumeUsers(v, n), setVolumes(v, n)
-	for name := range users.byName {
-		names = append(names, name)
+func (u *Usage) NeededVolumes(n *Node) []string {
+	names := setVolumes(u.view, n)
+	for _, s := range u.services {
+		for _, d := range DataOf(&s.Spec, n.Paths) {
+			if d.Volume != "" && !hasPlaceholder(d.Volume) {
+				names = append(names, d.Volume)
+			}
+		}
 	}
 	for _, x := range n.Volumes {
-		if len(users.Of(x.Name)) > 0 {
+		if len(u.ServicesIn(n, x.Name)) > 0 {
 			names = append(names, x.Name)
 		}
 	}
@@ -67,123 +73,69 @@ func setVolumes(v View, n *Node) (names []string) {
 	return names
 }
 
-// VolumeUsers knows which services have data in the volumes of one node. That does not depend on containers: a service
-// may be stopped, scaled down, or waiting.
-type VolumeUsers struct {
-	view View
-	node *Node
-	// byName has the data in volumes with plain names, and templated the rest.
-	byName    map[string][]serviceData
-	templated []serviceData
-}
+// ServicesIn returns the services that would mount a node's volume, with or without a claim, or that may have left
+// files in it: a volume that is unnamed or named by a template stays with the service that it was created for.
+func (u *Usage) ServicesIn(n *Node, name string) (services []*Service) {
+	h := u.Find(n.ID, name)
+	for _, s := range u.services {
+		isCreator := h.Service == s.Spec.Name
+		hasTemplate := mountsVolume(s, hasPlaceholder)
+		mayMount := isCreator || hasTemplate || mountsVolume(s, func(source string) bool { return source == name })
 
-type serviceData struct {
-	Data
-	service *Service
-}
-
-// NewVolumeUsers indexes the data that the services in a view have on a node.
-func NewVolumeUsers(v View, n *Node) VolumeUsers {
-	u := VolumeUsers{view: v, node: n, byName: map[string][]serviceData{}}
-	for _, s := range v.Services() {
-		if s.PendingDelete {
-			continue
-		}
-
-		for _, d := range DataOf(&s.Spec, n.Paths) {
-			if strings.Contains(d.Volume, "{{") {
-				u.templated = append(u.templated, serviceData{d, s})
-			} else if d.Volume != "" {
-				u.byName[d.Volume] = append(u.byName[d.Volume], serviceData{d, s})
-			}
-		}
-	}
-
-	return u
-}
-
-// Of returns the services that mount a volume, regardless of who created it, or that may have left files in it.
-func (u VolumeUsers) Of(name string) (services []*Service) {
-	if s := u.creator(name); s != nil {
-		services = append(services, s)
-	}
-	for _, d := range u.dataIn(name) {
-		if !slices.Contains(services, d.service) {
-			services = append(services, d.service)
+		hasLeftFiles := isCreator && (hasTemplate || IsKept(name))
+		if hasLeftFiles || (mayMount && len(usesIn(s, n, name, h.Slot)) > 0) {
+			services = append(services, s)
 		}
 	}
 	return services
 }
 
-// creator returns the service for which a volume was created, if it still exists and no spec can name the volume: an
-// unnamed one, which may have been changed since the node's report, or one from a template.
-func (u VolumeUsers) creator(name string) *Service {
-	x := u.node.Volume(name)
-	if x == nil {
-		return nil
-	}
+func hasPlaceholder(text string) bool { return strings.Contains(text, "{{") }
 
-	s := u.view.ServiceByName(x.Service)
-	if s == nil || s.PendingDelete {
-		return nil
-	}
-
-	hasTemplate := slices.ContainsFunc(u.templated, func(d serviceData) bool { return d.service == s })
-	if !hasTemplate && !IsKept(name) {
-		return nil
-	}
-	return s
-}
-
-// dataIn returns the data that new tasks of services would find in a volume.
-func (u VolumeUsers) dataIn(name string) []serviceData {
-	all := slices.Clone(u.byName[name])
-	for _, d := range u.templated {
-		if u.expandsTo(d, name) {
-			all = append(all, d)
-		}
-	}
-	return all
+func mountsVolume(s *Service, matches func(source string) bool) bool {
+	c := s.Spec.TaskTemplate.ContainerSpec
+	return c != nil &&
+		slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool { return m.Type != mount.TypeBind && matches(m.Source) })
 }
 
 var digits = lazyregexp.New(`[0-9]+`)
 
-// expandsTo reports whether a template gives a name on this node, in any slot.
-func (u VolumeUsers) expandsTo(d serviceData, name string) bool {
-	s, n := d.service, u.node
-
-	return slices.ContainsFunc(append(digits.FindAllString(name, -1), "0"), func(number string) bool {
+// usesIn returns the uses of a node's volume by the first slot of a service that has any. It tries the slot that the
+// volume was created for, and those that its name may contain.
+func usesIn(s *Service, n *Node, name string, createdFor int) []Use {
+	slots := []int{createdFor, 0}
+	for _, number := range digits.FindAllString(name, -1) {
 		slot, _ := strconv.Atoi(number) // one that is too large is no slot
-		t := &Task{ServiceID: s.ID, ServiceName: s.Spec.Name, NodeID: n.ID, Slot: slot}
-		expanded, err := NewPlaceholders(t, s.Spec.Labels, n.Description.Hostname, n.Description.Platform).
-			Expand(d.Volume)
-		return err == nil && expanded == name
-	})
+		slots = append(slots, slot)
+	}
+
+	for _, slot := range slots {
+		uses := slices.DeleteFunc(UsesOf(s, slot, n), func(use Use) bool { return use.Volume != name })
+		if len(uses) > 0 {
+			return uses
+		}
+	}
+	return nil
 }
 
-// awaits reports whether the swarm has recorded a service's own data in a volume of the node. A duplicate that the
-// service does not use is not awaited, so users can remove it with their engine's command.
-func (u VolumeUsers) awaits(s *Service, name string) bool {
-	n := u.node
+// isAwaitedBy reports whether a volume has a service's own data, which its tasks wait for. A duplicate that the service
+// does not claim is not awaited, so users can remove it with their engine's command.
+func (u *Usage) isAwaitedBy(h Holding, s *Service) bool {
+	wait, limited := VolumeWait(s)
+	if h.Volume == nil || (limited && wait <= 0) {
+		return false
+	}
+
 	_, acceptsLoss := WaitForUnnamed(&s.Spec)
 	isCache := acceptsLoss && s.Spec.Labels[LabelVolumeWait] == "" // with the label, the node counts the time
-	isOwn := func(d serviceData) bool { return d.service == s && d.IsOwn() && (d.Kind != DataUnnamed || !isCache) }
-	if n.Volume(name) == nil || !slices.ContainsFunc(u.dataIn(name), isOwn) {
-		return false
-	}
-	if wait, limited := VolumeWait(s); limited && wait <= 0 {
+	isOwn := func(use Use) bool { return use.IsOwn() && (use.Kind != DataUnnamed || !isCache) }
+	if !slices.ContainsFunc(usesIn(s, h.Node, h.Name, h.Slot), isOwn) {
 		return false
 	}
 
-	isRecord := func(r Claim) bool { return r.Service == s.Spec.Name && r.Name == name }
-	if s.Mode().PerNode() || n.usedBy(s.Spec.Name, name) || slices.ContainsFunc(n.Claims, isRecord) {
-		return true
-	}
-
-	return !slices.ContainsFunc(u.view.Nodes(), func(other *Node) bool {
-		x := other.Volume(name)
-		return other.ID != n.ID && x != nil && !x.Unchanged
-	})
+	isClaimed := slices.ContainsFunc(u.Claimants(h), func(c Claim) bool { return c.Service == s.Spec.Name })
+	isDuplicate := slices.ContainsFunc(u.NodesWithData(h.Name), func(n *Node) bool { return n != h.Node })
+	return isClaimed || !isDuplicate
 }
 
 // HasSnapshots reports whether the set is known to have a snapshot in any place.

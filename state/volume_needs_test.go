@@ -35,7 +35,7 @@ func TestVolumeNeeds(t *testing.T) {
 	}
 	other := &Node{ID: "other", Volumes: []Volume{{Name: "duplicate"}, {Name: "used"}}}
 	set := &VolumeSet{ID: "set", Volumes: []string{"replicated"}, Forks: []Fork{{Node: "here", Volume: "fork"}}}
-	v := viewWith(t, db, here, other, set)
+	u := NewUsage(viewWith(t, db, here, other, set))
 
 	for _, c := range []struct {
 		name                string
@@ -54,18 +54,19 @@ func TestVolumeNeeds(t *testing.T) {
 		{"left", false, false},
 		{"part-x", false, false},
 	} {
-		needs := VolumeNeeds(v, here, []string{c.name})
+		needs := u.VolumeNeeds(here, []string{c.name})
 		isAwaited := len(needs) == 1 && slices.Equal(needs[0].AwaitedBy, []string{"db-id"})
 		if (len(needs) == 1) != c.isNeeded || isAwaited != c.isAwaited {
 			t.Errorf("VolumeNeeds(%q) = %+v, want it needed: %t, awaited: %t", c.name, needs, c.isNeeded, c.isAwaited)
 		}
-		if got := slices.Contains(NeededVolumes(v, here), c.name); got != c.isNeeded {
+		if got := slices.Contains(u.NeededVolumes(here), c.name); got != c.isNeeded {
 			t.Errorf("NeededVolumes has %q: %t, want %t", c.name, got, c.isNeeded)
 		}
 	}
 
 	db.Spec.TaskTemplate.ContainerSpec.Image = "redis"
-	if needs := VolumeNeeds(viewWith(t, db, here), here, []string{kept}); len(needs) != 1 || needs[0].AwaitedBy != nil {
+	needs := NewUsage(viewWith(t, db, here)).VolumeNeeds(here, []string{kept})
+	if len(needs) != 1 || needs[0].AwaitedBy != nil {
 		t.Errorf("got %+v for the unnamed volume of Redis, want it needed, but not awaited", needs)
 	}
 }

@@ -48,7 +48,7 @@ func (c *Cluster) serveVolumeNeeds(_ context.Context, node string, r *http.Reque
 		return nil, errors.New("too many volumes")
 	}
 
-	return volumeNeeds{state.VolumeNeeds(v, n, req.Names)}, nil
+	return volumeNeeds{state.NewUsage(v).VolumeNeeds(n, req.Names)}, nil
 }
 
 // VolumeRemoved tells the leader that a user has removed a volume on this node's socket.

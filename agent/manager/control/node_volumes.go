@@ -137,7 +137,7 @@ func volumeFilters(r *http.Request, known ...string) (filters.Args, error) {
 // service is scaled down or waits for the node. A volume belongs to any service that mounts it, regardless of who
 // created it. It returns "" if there is no such service.
 func volumeOwner(v state.View, n *state.Node, name string) string {
-	if users := state.NewVolumeUsers(v, n).Of(name); len(users) > 0 {
+	if users := state.NewUsage(v).ServicesIn(n, name); len(users) > 0 {
 		return users[0].Spec.Name
 	}
 	return ""
@@ -338,9 +338,10 @@ func (r request) pruneSwarmVolumes() (any, error) {
 		return nil, err
 	}
 	labels := map[string][]string{"label": f.Get("label"), "label!": f.Get("label!")}
+	usage := state.NewUsage(r.view)
 	out, _ := queryNodes(r.Context(), r.cluster, nodes, func(n *state.Node) state.VolumeRequest {
 		req := state.VolumeRequest{Do: state.VolumesPrune, All: all, Filters: labels}
-		req.Keep = state.NeededVolumes(r.view, n)
+		req.Keep = usage.NeededVolumes(n)
 		if !all { // the node then removes a kept volume only if it finds it unchanged
 			req.Keep = slices.DeleteFunc(req.Keep, state.IsKept)
 		}
