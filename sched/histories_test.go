@@ -184,7 +184,7 @@ func runSharedHistory(t *testing.T, seed uint64) {
 		lines = append(lines, line)
 		h.command(strings.Fields(line))
 		h.settle()
-		for _, u := range state.ServiceVolumes(h.store.View()) {
+		for _, u := range state.NewUsage(h.store.View()).Volumes() {
 			if len(u.Nodes) > 1 {
 				t.Fatalf("history %d: %s is on %v:\n%s", seed, u.Name, u.Nodes, strings.Join(lines, "\n"))
 			}

@@ -73,7 +73,7 @@ func (w *world) describedVolume(name string, owner []string) state.Volume {
 func (w *world) removeNode(id string) {
 	v := w.store.View()
 	c := v.Cluster().Clone()
-	c.LostVolumes = state.LostWith(v, id, w.clock.Now())
+	c.LostVolumes = state.NewUsage(v).LostWith(v.Node(id), w.clock.Now())
 	if len(c.LostVolumes) > 0 {
 		w.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 	}

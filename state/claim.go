@@ -54,12 +54,6 @@ func SharesVolumes(spec *swarm.ServiceSpec) bool {
 	return waits
 }
 
-// usedBy reports whether a service is known to use this node's volume of a name, rather than another node's.
-func (n *Node) usedBy(service, volume string) bool {
-	return slices.Contains(n.Claims, Claim{Service: service, Name: volume}) ||
-		slices.Contains(n.UsedDuplicates, UsedDuplicate{Volume: volume, Service: service})
-}
-
 // MovesWith reports whether a set has the kept unnamed volumes of a task's slot.
 func (s *VolumeSet) MovesWith(t *Task) bool {
 	if !s.Unnamed || len(s.Volumes) == 0 || (t.Hook && !t.Files) {

@@ -203,17 +203,20 @@ type NodePath struct {
 	NodeID string `json:"NodeID"`
 }
 
-// ServicePaths returns the nodes' paths with files, each once for every service that it matters to. Service is that
-// service's name; Slot is still the first writer's.
-func ServicePaths(v View) (all []NodePath) {
-	services := v.Services()
-	for _, n := range v.Nodes() {
+// Paths returns the nodes' paths with files, each once for every service that it matters to. Service is that service's
+// name; Slot is still the first writer's.
+func (u *Usage) Paths() (all []NodePath) {
+	for _, n := range u.view.Nodes() {
+		if len(n.Paths) == 0 {
+			continue
+		}
+
 		for _, p := range n.Paths {
-			if s := v.ServiceByName(p.Service); s != nil && !s.PendingDelete && p.concerns(&s.Spec) {
+			if s := u.view.ServiceByName(p.Service); s != nil && p.concerns(&s.Spec) {
 				all = append(all, NodePath{p, n.ID})
 			}
 		}
-		for _, s := range services {
+		for _, s := range u.services {
 			for _, p := range DirectoriesOf(s, n) {
 				p.Service = s.Spec.Name
 				all = append(all, NodePath{p, n.ID})

@@ -65,6 +65,11 @@ func (s *VolumeSet) UsedBy(t *Task) bool {
 	})
 }
 
+// WasRestored reports whether the set has come to its holder from a lost node.
+func (s *VolumeSet) WasRestored() bool {
+	return s.Last != nil && s.Last.Kind == ChangeFailover && s.Last.Err == ""
+}
+
 // IsWritten reports whether tasks write to one of the Volumes.
 func (s *VolumeSet) IsWritten() bool { return len(s.Passive) < len(s.Volumes) }
 

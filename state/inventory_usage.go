@@ -13,15 +13,42 @@ type Usage struct {
 	view View
 	// services are those that are not being deleted.
 	services []*Service
+	// hasPaths and memberships are by the service's name: whether a node reports a DataPath of it, and the sets that
+	// have it among their Users.
+	hasPaths    map[string]bool
+	memberships map[string][]membership
+	// keptSets are the sets that treat kept volumes like named ones.
+	keptSets []*VolumeSet
+}
+
+type membership struct {
+	set  *VolumeSet
+	slot int
 }
 
 // NewUsage returns the usage of a view.
 func NewUsage(v View) *Usage {
-	return &Usage{
-		Inventory: NewInventory(v),
-		view:      v,
-		services:  slices.DeleteFunc(v.Services(), func(s *Service) bool { return s.PendingDelete }),
+	u := &Usage{
+		Inventory: NewInventory(v), view: v, hasPaths: map[string]bool{}, memberships: map[string][]membership{},
 	}
+	u.services = slices.DeleteFunc(v.Services(), func(s *Service) bool { return s.PendingDelete })
+
+	for _, n := range u.nodes {
+		for _, p := range n.Paths {
+			u.hasPaths[p.Service] = true
+		}
+	}
+
+	for _, set := range v.VolumeSets() {
+		for _, user := range set.Users {
+			u.memberships[user.Service] = append(u.memberships[user.Service], membership{set, user.Slot})
+		}
+		if !set.Unnamed && !set.InPlace && slices.ContainsFunc(set.Volumes, IsKept) {
+			u.keptSets = append(u.keptSets, set)
+		}
+	}
+
+	return u
 }
 
 // Use is the Data that one slot of a service has on a node. Its Slot is always set, and its templates are filled in.

@@ -26,7 +26,7 @@ type ServiceVolume struct {
 	// ReadOnly is true if the service does not write to the volume.
 	ReadOnly bool `json:"ReadOnly,omitempty"`
 
-	slot int // of the task that has its data in it
+	slot int // of the replica that has its data in it
 }
 
 // OnlyOn reports whether the service's data is on this node and no other.
@@ -36,69 +36,47 @@ func (u ServiceVolume) OnlyOn(nodeID string) bool {
 	return wroteThere || hasOnlyCopy
 }
 
-// ServiceVolumes returns the volumes with data that nodes have reported and services mount, by name and service.
-func ServiceVolumes(v View) (uses []ServiceVolume) {
-	nodes, templated := map[string][]*Node{}, map[string][]Volume{}
-	for _, n := range v.Nodes() {
-		for _, x := range n.Volumes {
-			if x.Unchanged {
-				continue
+// Volumes returns the volumes with data that nodes have reported and services mount, by name and service.
+func (u *Usage) Volumes() (all []ServiceVolume) {
+	for _, s := range u.services {
+		mounters := map[string][]*Replica{}
+		for _, r := range u.Replicas(s) {
+			for _, name := range r.Named {
+				mounters[name] = append(mounters[name], r)
 			}
-			nodes[x.Name] = append(nodes[x.Name], n)
-			templated[x.Service] = append(templated[x.Service], x)
+		}
+
+		for name, replicas := range mounters {
+			if x := u.serviceVolume(name, replicas); len(x.Nodes) > 0 {
+				all = append(all, x)
+			}
 		}
 	}
-	for _, s := range v.Services() {
-		names := LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)
-		if s.PendingDelete || len(names) == 0 {
-			continue
-		}
-		slots := map[string]int{}
-		for _, x := range templated[s.Spec.Name] {
-			place := &Task{ServiceID: s.ID, ServiceName: s.Spec.Name, Slot: x.Slot}
-			own := NewPlaceholders(place, s.Spec.Labels, "", swarm.Platform{})
-			if slices.ContainsFunc(names, func(name string) bool { is, _ := own.Expand(name); return is == x.Name }) {
-				slots[x.Name] = x.Slot
-			}
-		}
-		for _, name := range names {
-			if len(nodes[name]) > 0 && (RunsOnce(s) || slots[name] == 0) {
-				slots[name] = 1
-			}
-		}
-		for name, slot := range slots {
-			uses = append(uses, serviceVolume(v, s, name, slot, nodes[name]))
-		}
-	}
-	slices.SortFunc(uses, func(a, b ServiceVolume) int {
+
+	slices.SortFunc(all, func(a, b ServiceVolume) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Service, b.Service))
 	})
-	return uses
+	return all
 }
 
-func serviceVolume(v View, s *Service, name string, slot int, nodes []*Node) ServiceVolume {
-	u := ServiceVolume{Name: name, Service: s.Spec.Name, slot: slot}
-	u.Waits, u.Single = WaitsForVolumes(s)
-	u.Single = u.Single || SharesVolumes(&s.Spec)
-	u.ReadOnly = slices.Contains(LocalVolumes(s.Spec.TaskTemplate.ContainerSpec), name) &&
-		!slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts,
-			func(m mount.Mount) bool { return m.Source == name && !m.ReadOnly })
+// serviceVolume describes a volume for the replicas of one service that mount it.
+func (u *Usage) serviceVolume(name string, replicas []*Replica) ServiceVolume {
+	s, nodes := replicas[0].Service, u.NodesWithData(name)
+	x := ServiceVolume{Name: name, Service: s.Spec.Name, ReadOnly: !replicas[0].Writes(name), slot: replicas[0].Slot}
+	x.Waits, x.Single = WaitsForVolumes(s)
+	x.Single = x.Single || SharesVolumes(&s.Spec)
+
 	for _, n := range nodes {
-		u.Nodes = append(u.Nodes, n.ID)
-		if u.Single && n.usedBy(s.Spec.Name, name) {
-			u.Used = n.ID
+		x.Nodes = append(x.Nodes, n.ID)
+	}
+
+	if i := slices.IndexFunc(replicas, func(r *Replica) bool { return slices.Contains(nodes, r.Node) }); i >= 0 {
+		x.slot = replicas[i].Slot
+		if x.Single {
+			x.Used = replicas[i].Node.ID
 		}
 	}
-	slices.Sort(u.Nodes)
-	if u.Single && u.Used == "" {
-		var last time.Time
-		for _, t := range v.TasksByService(s.ID) {
-			if TouchedDisk(t) && slices.Contains(u.Nodes, t.NodeID) && !t.CreatedAt.Before(last) {
-				u.Used, last = t.NodeID, t.CreatedAt
-			}
-		}
-	}
-	return u
+	return x
 }
 
 // WaitsForVolumes reports whether a service's tasks wait for their data, and whether it then has at most one task.
@@ -111,33 +89,37 @@ func WaitsForVolumes(s *Service) (waits, single bool) {
 
 // LostWith returns the new value of Cluster.LostVolumes for the removal of a node. It adds the volumes and directories
 // whose data is only on that node.
-func LostWith(v View, nodeID string, now time.Time) []LostVolume {
-	lost, n := slices.Clone(v.Cluster().LostVolumes), v.Node(nodeID)
-	for _, u := range ServiceVolumes(v) {
-		if !u.Waits || !u.OnlyOn(nodeID) {
-			continue
-		}
-		x := *n.Volume(u.Name)
-		x.Service, x.Slot = u.Service, u.slot
-		lost = slices.DeleteFunc(lost,
-			func(l LostVolume) bool { return l.Name == x.Name && l.Service == x.Service })
+func (u *Usage) LostWith(n *Node, now time.Time) []LostVolume {
+	lost := slices.Clone(u.lost)
+	add := func(x Volume, service string, slot int) {
+		x.Service, x.Slot = service, slot
 		lost = append(lost, LostVolume{Volume: x, Node: n.Name(), Removed: now})
 	}
-	for _, s := range v.Services() {
-		for _, p := range DirectoriesOf(s, n) {
-			x := Volume{Name: p.Path, Service: s.Spec.Name, Slot: p.Slot}
-			lost = append(lost, LostVolume{Volume: x, Node: n.Name(), Removed: now})
+
+	for _, x := range u.Volumes() {
+		if x.Waits && x.OnlyOn(n.ID) {
+			isEarlier := func(l LostVolume) bool { return l.Name == x.Name && l.Service == x.Service }
+			lost = slices.DeleteFunc(lost, isEarlier)
+			add(*n.Volume(x.Name), x.Service, x.slot)
 		}
-		for _, d := range NeededUnnamed(&s.Spec, n) {
-			set := v.VolumeSetOf(d.Volume)
-			hasLeft := set != nil && set.Holder != nodeID
-			if x := n.Volume(d.Volume); x != nil && !hasLeft && !s.PendingDelete {
-				kept := *x
-				kept.Service, kept.Slot = s.Spec.Name, d.Slot
-				lost = append(lost, LostVolume{Volume: kept, Node: n.Name(), Removed: now})
+	}
+
+	for _, s := range u.services {
+		for _, p := range DirectoriesOf(s, n) {
+			add(Volume{Name: p.Path}, s.Spec.Name, p.Slot)
+		}
+
+		for _, r := range u.Replicas(s) {
+			for _, p := range r.Needed() {
+				set := u.view.VolumeSetOf(p.Volume)
+				hasLeft := set != nil && set.Holder != n.ID
+				if x := n.Volume(p.Volume); x != nil && r.Node == n && !hasLeft {
+					add(*x, s.Spec.Name, r.Slot)
+				}
 			}
 		}
 	}
+
 	return lost[max(0, len(lost)-MaxVolumes):]
 }
 

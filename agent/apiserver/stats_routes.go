@@ -68,9 +68,10 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 
 // addServiceFacts adds what a view knows about its services.
 func (s *Server) addServiceFacts(out *api.Stats, v state.View) {
-	out.Volumes = state.ServiceVolumes(v)
+	usage := state.NewUsage(v)
+	out.Volumes = usage.Volumes()
 	out.VolumeSets = v.VolumeSets()
-	out.Paths = state.ServicePaths(v)
+	out.Paths = usage.Paths()
 	out.Discards = control.Discards(v)
 	out.StopFirst = control.StopFirst(v)
 	out.Rollbacks = map[string]string{}

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"slices"
 	"strconv"
 
 	"github.com/docker/docker/api/server/httputils"
@@ -70,10 +69,7 @@ func findGlobalReplica(v state.View, s *state.Service, node string) (state.Place
 
 // hasHadSlot reports whether a slot is the first, or has left a task or data.
 func hasHadSlot(v state.View, s *state.Service, slot int) bool {
-	isOfSlot := func(r state.Claim) bool { return r.Service == s.Spec.Name && r.Slot == slot }
-	hasData := slices.ContainsFunc(v.Nodes(), func(n *state.Node) bool {
-		return slices.ContainsFunc(n.Claims, isOfSlot)
-	})
+	hasData := len(state.NewInventory(v).SlotClaims(s.Spec.Name, slot)) > 0
 	return slot == 1 || hasData || lastTaskIn(v, s, state.Place{Slot: slot}) != nil
 }
 

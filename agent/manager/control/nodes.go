@@ -291,7 +291,7 @@ func (b *Backend) RemoveNode(id string, force bool) error {
 		ops := []state.Op{{Action: state.Delete, Object: n, Expected: n.Modified}}
 		if old := v.Cluster(); old != nil {
 			next := addRemovedNode(old.Clone(), n, b.Now())
-			next.LostVolumes = state.LostWith(v, n.ID, b.Now())
+			next.LostVolumes = state.NewUsage(v).LostWith(n, b.Now())
 			ops = append(ops, updateOp(next))
 		}
 		return ops, nil

@@ -18,23 +18,15 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	sw := &deploy.Swarm{Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}}
 	sw.Sites = func() siteguard.Swarm { return siteguard.Of(v) }
 	tasks := newTaskView(v)
-	kept := map[string][]state.DataPath{}
-	for _, n := range v.Nodes() {
-		for _, p := range n.Paths {
-			if !p.Unused {
-				kept[p.Service] = append(kept[p.Service], p)
-			}
-		}
-	}
+	usage := state.NewUsage(v)
 	for _, s := range v.ServicesByStack(stack) {
 		switch {
 		case s.Spec.Labels[state.LabelTemporary] != "":
 		case visibleService(s):
 			shown := tasks.deployService(s)
-			shown.KeepsFiles = slices.ContainsFunc(kept[s.Spec.Name], func(p state.DataPath) bool {
-				return p.KeptFor(&s.Spec)
-			})
-			shown.MergesFiles, shown.LacksFiles = seededFiles(v, s)
+			replicas := usage.Replicas(s)
+			shown.KeepsFiles = slices.ContainsFunc(replicas, keepsFiles)
+			shown.MergesFiles, shown.LacksFiles = seededFiles(s, replicas)
 			sw.Services[s.Spec.Name] = shown
 		case slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return mayRun(v, t) }):
 			sw.Stopping[s.Spec.Name] = true
@@ -43,22 +35,28 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	return sw
 }
 
-// seededFiles inspects the volumes that start with a project's files, on the node of the service's newest task. merges
-// is set if such a volume may have been changed, so that new files are merged into it, and lacks if it also has another
-// version of the files than the spec.
-func seededFiles(v state.View, s *state.Service) (merges, lacks bool) {
-	var newest *state.Task
-	for _, t := range v.TasksByService(s.ID) {
-		if t.NodeID != "" && (newest == nil || t.CreatedAt.After(newest.CreatedAt)) {
-			newest = t
-		}
-	}
-	c := s.Spec.TaskTemplate.ContainerSpec
-	if newest == nil || c == nil || v.Node(newest.NodeID) == nil {
+func keepsFiles(r *state.Replica) bool {
+	return slices.ContainsFunc(r.Kept, func(p state.DataPath) bool { return !p.Unused })
+}
+
+// seededFiles inspects the volumes that start with a project's files, on the node of the replica with the newest task.
+// merges is set if such a volume may have been changed, so that new files are merged into it, and lacks if it also has
+// another version of the files than the spec.
+func seededFiles(s *state.Service, replicas []*state.Replica) (merges, lacks bool) {
+	if len(replicas) == 0 || replicas[0].Node == nil {
 		return false, false
 	}
+
+	newest := replicas[0]
+	for _, r := range replicas {
+		if r.Task != nil && r.Task.CreatedAt.After(newest.Task.CreatedAt) {
+			newest = r
+		}
+	}
+
+	c := s.Spec.TaskTemplate.ContainerSpec
 	for _, m := range c.Mounts {
-		files, volume := state.SeedOf(c, m), v.Node(newest.NodeID).Volume(m.Source)
+		files, volume := state.SeedOf(c, m), newest.Node.Volume(m.Source)
 		if files != nil && volume != nil && !volume.Unchanged {
 			merges = true
 			if volume.Seed != "" && volume.Seed != files.SecretID {
