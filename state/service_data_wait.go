@@ -44,22 +44,6 @@ func WaitForUnnamed(spec *swarm.ServiceSpec) (wait time.Duration, limited bool) 
 	return 0, false
 }
 
-// NeededUnnamed returns the unnamed volumes on a node without which their slots never start. They count like named
-// volumes: they are copied, moved and restored together with those. n may be nil.
-func NeededUnnamed(spec *swarm.ServiceSpec, n *Node) (needed []Data) {
-	if n == nil || len(n.Paths) == 0 || !KeepsUnnamed(spec.Labels) {
-		return nil
-	}
-	if _, limited := WaitForUnnamed(spec); limited {
-		return nil
-	}
-
-	return slices.DeleteFunc(DataOf(spec, n.Paths), func(d Data) bool {
-		inUse := Claim{Service: spec.Name, Slot: d.Slot, Kind: PathKept, Name: d.Target}
-		return d.Kind != DataUnnamed || !slices.Contains(n.Claims, inUse)
-	})
-}
-
 // KindFor returns the kind of data that a service has in the unnamed volume p, or "" if it has none there.
 func (p DataPath) KindFor(spec *swarm.ServiceSpec) DataKind { return unnamedKind(spec, p) }
 

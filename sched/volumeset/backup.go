@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,19 +19,10 @@ func (p *Planner) storeID() string {
 	return ""
 }
 
-func asksAt(at *place) bool { return asks(at.service) }
-
-// writes reports whether a place can write to one of its volumes.
-func (at *place) writes(volume string) bool {
-	c := &swarm.ContainerSpec{Mounts: state.WritableMounts(&at.service.Spec.TaskTemplate)}
-	task := &state.Task{ServiceID: at.service.ID, ServiceName: at.service.Spec.Name, Slot: at.slot}
-	return slices.Contains(state.TaskVolumes(task, c, at.service.Spec.Labels, swarm.NodeDescription{}), volume)
-}
-
-// owners returns the places whose labels decide about the backup of a volume: its writers, or else its readers.
-func (p *Planner) owners(volume string) []*place {
-	all := p.places[volume]
-	writers := slices.DeleteFunc(slices.Clone(all), func(at *place) bool { return !at.writes(volume) })
+// owners returns the replicas whose labels decide about the backup of a volume: its writers, or else its readers.
+func (p *Planner) owners(volume string) []*state.Replica {
+	all := p.mounters[volume]
+	writers := slices.DeleteFunc(slices.Clone(all), func(r *state.Replica) bool { return !r.Writes(volume) })
 	if len(writers) == 0 {
 		return all
 	}
@@ -43,19 +32,18 @@ func (p *Planner) owners(volume string) []*place {
 // wants reports whether a volume of a service belongs in the swarm's backup.
 func wants(s *state.Service, d state.Data) bool { return d.Backup(s.Spec.Labels) == state.BackupAlways }
 
-// wantedAt reports whether a place wants one of its volumes in the swarm's backup.
-func (p *Planner) wantedAt(at *place, volume string) bool {
-	if state.IsKeptBy(volume, at.service.Spec.Name, at.slot) {
-		return wants(at.service, state.Data{Kind: state.DataUnnamed})
+// wantedBy reports whether a replica wants one of its volumes in the swarm's backup.
+func wantedBy(r *state.Replica, volume string) bool {
+	uses := slices.DeleteFunc(r.Uses(), func(u state.Use) bool { return u.Volume != volume })
+	if len(uses) == 0 && state.IsKeptBy(volume, r.Service.Spec.Name, r.Slot) { // no node says where it is mounted
+		return wants(r.Service, state.Data{Kind: state.DataUnnamed})
 	}
-
-	mounted := seat{service: at.service, slot: at.slot, node: &state.Node{}}.uses()
-	return slices.ContainsFunc(mounted, func(u use) bool { return u.Volume == volume && wants(u.service, u.Data) })
+	return slices.ContainsFunc(uses, func(u state.Use) bool { return u.Choice() == state.BackupAlways })
 }
 
 // wanted reports whether one of a volume's owners wants it in the swarm's backup.
 func (p *Planner) wanted(volume string) bool {
-	return slices.ContainsFunc(p.owners(volume), func(at *place) bool { return p.wantedAt(at, volume) })
+	return slices.ContainsFunc(p.owners(volume), func(r *state.Replica) bool { return wantedBy(r, volume) })
 }
 
 func (p *Planner) allows(n *state.Node, s *state.Service) bool {
@@ -65,13 +53,12 @@ func (p *Planner) allows(n *state.Node, s *state.Service) bool {
 
 // spreader returns a service that a set would tie to the volume's node although it may now run elsewhere, or nil.
 func (p *Planner) spreader(volume string, holder *state.Node) *state.Service {
-	all := p.places[volume]
-	usedThere := slices.ContainsFunc(all, func(at *place) bool { return p.allows(holder, at.service) })
-	for _, at := range all {
-		runsElsewhere := at.node != holder.ID && p.View.Node(at.node) != nil
-		pinnedElsewhere := usedThere && !p.allows(holder, at.service)
-		if state.Spreads(at.service, volume) || runsElsewhere || pinnedElsewhere {
-			return at.service
+	all := p.mounters[volume]
+	usedThere := slices.ContainsFunc(all, func(r *state.Replica) bool { return p.allows(holder, r.Service) })
+	for _, r := range all {
+		pinnedElsewhere := usedThere && !p.allows(holder, r.Service)
+		if state.Spreads(r.Service, volume) || runsElsewhere(r, holder.ID) || pinnedElsewhere {
+			return r.Service
 		}
 	}
 	return nil
@@ -84,13 +71,11 @@ func (p *Planner) backsUp(volume string, holder *state.Node) bool {
 	return hasData && p.wanted(volume) && p.spreader(volume, holder) == nil
 }
 
-// backupHolder returns the node whose volume of a name would be backed up, or nil.
+// backupHolder returns the node whose named volume would be backed up, or nil.
 func (p *Planner) backupHolder(volume string) *state.Node {
-	for _, at := range p.places[volume] {
-		alone := *at
-		alone.volumes = []string{volume}
-		if n := p.holderOf(&alone); n != nil {
-			return n
+	for _, r := range p.mounters[volume] {
+		if slices.Contains(r.Named, volume) && hasAll(r.Node, []string{volume}) {
+			return r.Node
 		}
 	}
 	return nil
@@ -101,12 +86,12 @@ func (p *Planner) planBackups(taken map[string]bool) {
 	if p.storeID() == "" {
 		return
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.places)) {
+	for _, name := range slices.Sorted(maps.Keys(p.mounters)) {
 		hasSet := taken[name] || p.View.VolumeSetOf(name) != nil
-		if hasSet || slices.ContainsFunc(p.places[name], asksAt) {
+		if hasSet || slices.ContainsFunc(p.mounters[name], replicaAsks) {
 			continue
 		}
-		if !p.wanted(name) || len(p.having(name)) == 0 {
+		if len(p.usage.NodesWithData(name)) == 0 || !p.wanted(name) {
 			continue
 		}
 		holder := p.backupHolder(name)
@@ -116,18 +101,15 @@ func (p *Planner) planBackups(taken map[string]bool) {
 		}
 		s := &state.VolumeSet{ID: p.NewID(), Holder: holder.ID, Epoch: 1, Volumes: []string{name}, BackupOnly: true}
 		taken[name] = true
-		p.step(s, taken)
-		p.guard(s)
-		p.recordUse(s)
-		p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
+		p.create(s, taken)
 	}
 }
 
 // siblingMoves reports whether a volume may have to join a set that accepts no volumes now, because it is changing
 // nodes.
 func (p *Planner) siblingMoves(volume string) bool {
-	for _, at := range p.places[volume] {
-		for _, name := range at.volumes {
+	for _, r := range p.mounters[volume] {
+		for _, name := range r.Volumes {
 			if s := p.View.VolumeSetOf(name); s != nil && (s.Change != nil || s.Arriving) {
 				return true
 			}
@@ -138,7 +120,7 @@ func (p *Planner) siblingMoves(volume string) bool {
 
 // onlyForBackup reports whether a set is BackupOnly, and none of its services has begun to ask for copies.
 func (p *Planner) onlyForBackup(s *state.VolumeSet) bool {
-	return s.BackupOnly && !slices.ContainsFunc(p.users(s), asksAt)
+	return s.BackupOnly && !slices.ContainsFunc(p.users(s), replicaAsks)
 }
 
 // atRest reports whether a set's volumes are on its holder, and the nodes have had time to report its last change.
@@ -157,7 +139,7 @@ func (p *Planner) releaseVolumes(s *state.VolumeSet) {
 		return
 	}
 	s.Volumes = slices.DeleteFunc(s.Volumes,
-		func(name string) bool { return len(p.places[name]) > 0 && !p.backsUp(name, holder) })
+		func(name string) bool { return len(p.mounters[name]) > 0 && !p.backsUp(name, holder) })
 }
 
 // addBackup makes the swarm's store the off-site store of a set whose services name no other. On entry, s.Policy is
@@ -178,9 +160,9 @@ func (p *Planner) addBackup(s *state.VolumeSet) {
 	if !s.BackupOnly && !slices.ContainsFunc(s.Volumes, fits) {
 		return
 	}
-	for _, at := range p.users(s) {
-		if slices.ContainsFunc(s.Volumes, func(volume string) bool { return p.wantedAt(at, volume) }) {
-			s.Policy = merge(s.Policy, state.BackupPolicy(at.service.Spec.Labels))
+	for _, r := range p.users(s) {
+		if slices.ContainsFunc(s.Volumes, func(volume string) bool { return wantedBy(r, volume) }) {
+			s.Policy = merge(s.Policy, state.BackupPolicy(r.Service.Spec.Labels))
 		}
 	}
 	s.BackupOnly = true
@@ -215,7 +197,7 @@ func (p *Planner) takeAlong(s *state.VolumeSet) error {
 	added := map[string]bool{}
 	p.joinVolumes(s, added, func(string) bool { return true })
 	for _, name := range slices.Sorted(maps.Keys(added)) {
-		if on := p.having(name); len(on) > 1 {
+		if on := p.usage.NodesWithData(name); len(on) > 1 {
 			return severalVolumes(name, on)
 		}
 	}

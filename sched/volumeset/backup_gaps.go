@@ -16,7 +16,7 @@ const reportTime = 2 * time.Minute
 // BackupGaps returns all data of services that goes to no off-site store, by name and node. It reads only the view, so
 // it also tells what a backup of the state lacked.
 func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
-	p.findPlaces()
+	p.indexReplicas()
 	data := p.surveyData()
 
 	for _, n := range p.View.Nodes() {

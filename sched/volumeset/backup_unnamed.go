@@ -29,16 +29,16 @@ func (p *Planner) backUpKept(s *state.VolumeSet) {
 	}
 }
 
-// hasKeptSet reports whether the kept volumes that a slot has on a node will join a set that exists.
-func (p *Planner) hasKeptSet(n *state.Node, slot state.VolumeUser) bool {
-	task := &state.Task{ServiceName: slot.Service, Slot: slot.Slot}
+// hasKeptSet reports whether the kept volumes of a replica will join a set that exists.
+func (p *Planner) hasKeptSet(r *state.Replica) bool {
+	task := &state.Task{ServiceName: r.Service.Spec.Name, Slot: r.Slot}
 	return slices.ContainsFunc(p.View.VolumeSets(),
-		func(s *state.VolumeSet) bool { return s.BackupOnly && s.Holder == n.ID && s.MovesWith(task) })
+		func(s *state.VolumeSet) bool { return s.BackupOnly && s.Holder == r.Node.ID && s.MovesWith(task) })
 }
 
 // adjustKept keeps an unnamed set that is BackupOnly up to date, and dissolves one that has nothing left to back up.
 func (p *Planner) adjustKept(s *state.VolumeSet) {
-	holder, services := p.View.Node(s.Holder), p.services(s)
+	holder, r := p.View.Node(s.Holder), p.replicaOf(s)
 	s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool { return p.View.Node(id) == nil })
 	if holder == nil && !s.Arriving {
 		hasNode := func(t *state.Task) bool { return p.View.Node(t.NodeID) != nil }
@@ -50,19 +50,16 @@ func (p *Planner) adjustKept(s *state.VolumeSet) {
 	if !p.atRest(s) || p.awaited(s) {
 		return
 	}
-	s.Last = nil // from now on, the task follows the records again
-	if len(services) == 0 || !p.backsUpKept(services[0]) {
+	s.Last = nil // from now on, the task follows its claims again
+	if r == nil || !p.backsUpKept(r.Service) {
 		dissolve(s)
 		return
 	}
 	s.Volumes = slices.DeleteFunc(s.Volumes, func(name string) bool {
-		if holder.Volume(name) == nil && s.IsAwaitedBy(&services[0].Spec) {
-			return false // its task waits for a restore
-		}
-		return !slices.ContainsFunc(holder.Paths,
-			func(path state.DataPath) bool { return path.Volume == name && path.KeptFor(&services[0].Spec) })
+		awaitsRestore := holder.Volume(name) == nil && s.IsAwaitedBy(&r.Service.Spec)
+		return !awaitsRestore && !keeps(r, name)
 	})
-	s.Volumes = slices.Sorted(slices.Values(append(s.Volumes, p.keptVolumes(holder, s.Users[0])...)))
+	s.Volumes = slices.Sorted(slices.Values(append(s.Volumes, p.freeKept(r)...)))
 	s.Volumes = slices.Compact(s.Volumes)
 	if len(s.Volumes) == 0 {
 		dissolve(s)

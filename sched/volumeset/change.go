@@ -214,12 +214,12 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 	s.Terms++
 	// The new holder learns of its role and of these terms at once.
 	s.Obeyed = state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
-	if !p.lost(s.Volumes) {
+	isLost := func(l state.LostVolume) bool { return slices.Contains(s.Volumes, l.Name) }
+	if !slices.ContainsFunc(p.View.Cluster().LostVolumes, isLost) {
 		return nil
 	}
 	c := p.View.Cluster().Clone()
-	c.LostVolumes = slices.DeleteFunc(c.LostVolumes,
-		func(l state.LostVolume) bool { return slices.Contains(s.Volumes, l.Name) })
+	c.LostVolumes = slices.DeleteFunc(c.LostVolumes, isLost)
 	return []state.Op{{Action: state.Update, Object: c, Expected: c.Modified}}
 }
 
@@ -313,11 +313,12 @@ func (p *Planner) waitEnds(s *state.VolumeSet) time.Time {
 // node that a user has chosen. The former rests only on the node's own report, so the services must be allowed to run
 // there: a holder receives their secrets.
 func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
-	for _, l := range p.View.Cluster().LostVolumes {
-		if !slices.Contains(s.Volumes, l.Name) {
+	for _, lost := range p.usage.Lost() {
+		if !slices.Contains(s.Volumes, lost.Name) {
 			continue
 		}
-		for _, n := range p.having(l.Name) {
+		for _, h := range p.usage.Named(lost.Name) {
+			l, n := lost.Lost, h.Node
 			if !l.Is(n) || s.FormerOn(n.ID) != nil || !hasAll(n, s.Volumes) {
 				continue
 			}

@@ -6,5 +6,5 @@
 // nodes move the data and enforce the leases (agent/volume).
 //
 // The stored object is in state/volumeset.go. The labels that request replication are in
-// state/copy_policy.go, and state/service_volumes.go finds the volumes of a service.
+// state/copy_policy.go, and state.Usage says where the replicas of a service have their data.
 package volumeset

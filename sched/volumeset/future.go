@@ -9,7 +9,7 @@ import (
 // FutureHolders returns the nodes on which VOLUME or VOLUME@NODE gets snapshots once it has data, because a service
 // asks for copies or the swarm's backup covers it. Each of them has the volume.
 func (p *Planner) FutureHolders(ref string) (nodes []*state.Node) {
-	p.findPlaces()
+	p.indexReplicas()
 
 	name, on := state.SplitVolumeRef(ref)
 	for _, n := range p.View.Nodes() {
@@ -27,7 +27,7 @@ func (p *Planner) isCovered(v *state.Volume) bool {
 	if s := p.View.ServiceByName(v.Service); s != nil && state.IsKept(v.Name) {
 		return asks(s) || (hasBackup && p.backsUpKept(s))
 	}
-	return slices.ContainsFunc(p.places[v.Name], asksAt) || (hasBackup && p.wanted(v.Name))
+	return slices.ContainsFunc(p.mounters[v.Name], replicaAsks) || (hasBackup && p.wanted(v.Name))
 }
 
 // whyNoSet returns the error for users about VOLUME or VOLUME@NODE, which is in no set.

@@ -135,20 +135,10 @@ func (p *Planner) stillNeeds(s *state.VolumeSet, u state.VolumeUser) bool {
 	// A replica that only reads the files can do with those of another node.
 	_, isRestoredSwarm := p.View.Cluster().Restored()
 	isThere := func(o *state.VolumeSet) bool {
-		return p.View.Node(o.Holder).Answers() && o.Open() && (!isRestoredSwarm || wasRestored(o))
+		return p.View.Node(o.Holder).Answers() && o.Open() && (!isRestoredSwarm || o.WasRestored())
 	}
 	return slices.ContainsFunc(s.Volumes,
 		func(name string) bool { return !slices.ContainsFunc(p.View.InPlaceSets(name), isThere) })
-}
-
-// inPlaceServices returns the services of a set's Users.
-func (p *Planner) inPlaceServices(s *state.VolumeSet) (all []*state.Service) {
-	for _, u := range s.Users {
-		if service := p.View.ServiceByName(u.Service); service != nil && !service.PendingDelete {
-			all = append(all, service)
-		}
-	}
-	return slices.Compact(all)
 }
 
 // adjustInPlacePolicy gives a set the policy that satisfies its services. Without any, the set keeps its policy until

@@ -73,17 +73,17 @@ func (p *Planner) isPerNode(n *state.Node, it *item) bool {
 		return state.Spreads(u.service, "") || !state.IsKept(it.name)
 	}
 
-	places := p.places[it.name]
+	mounters := p.mounters[it.name]
 	switch {
-	case len(places) == 0: // it is named after its node
+	case len(mounters) == 0: // it is named after its node
 		return true
-	case slices.ContainsFunc(places, asksAt):
+	case slices.ContainsFunc(mounters, replicaAsks):
 		return false
 	case p.spreader(it.name, n) != nil:
 		return true
 	}
 
-	isUndecided := len(p.having(it.name)) > 1 && p.backupHolder(it.name) == nil
+	isUndecided := len(p.usage.NodesWithData(it.name)) > 1 && p.backupHolder(it.name) == nil
 	return isUndecided && it.uses[0].task == nil
 }
 

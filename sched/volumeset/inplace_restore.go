@@ -12,14 +12,9 @@ import (
 // A set in place gets another holder only when a user restores it after the loss of its node. The old holder keeps all
 // its files, if it ever returns.
 
-// wasRestored reports whether a set has come to its holder from a lost node.
-func wasRestored(s *state.VolumeSet) bool {
-	return s.Last != nil && s.Last.Kind == state.ChangeFailover && s.Last.Err == ""
-}
-
 // restoreLost is FailOver for a set in place.
 func (p *Planner) restoreLost(old *state.VolumeSet, to *state.Node, snapshot string) (state.Op, error) {
-	p.findPlaces()
+	p.indexReplicas()
 	s, holder := old.Clone(), p.View.Node(old.Holder)
 
 	switch {
@@ -201,7 +196,7 @@ func (p *Planner) ownKept(s *state.VolumeSet, n *state.Node) string {
 	}
 	for _, o := range p.View.VolumeSets() { // the node may not have reported these yet
 		isComing := o.Change != nil && o.Change.To == n.ID
-		if o.InPlace && (isComing || (o.Holder == n.ID && wasRestored(o))) {
+		if o.InPlace && (isComing || (o.Holder == n.ID && o.WasRestored())) {
 			names = append(names, o.Volumes...)
 		}
 	}

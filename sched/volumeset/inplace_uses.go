@@ -43,7 +43,7 @@ type survey struct {
 	unreachable []use
 }
 
-// surveyData finds the data of all services. findPlaces must have run.
+// surveyData finds the data of all services. indexReplicas must have run.
 func (p *Planner) surveyData() survey {
 	found := survey{items: map[string][]*item{}}
 	byNode := map[string]map[string]*item{}
@@ -164,7 +164,7 @@ func (p *Planner) remainingUser(s *state.VolumeSet, u state.VolumeUser) *state.S
 
 	for _, t := range p.lastTasks(service) {
 		n := p.View.Node(t.NodeID)
-		isBeforeRestore := wasRestored(s) && t.CreatedAt.Before(s.Last.Since) && t.NodeID == s.Last.From
+		isBeforeRestore := s.WasRestored() && t.CreatedAt.Before(s.Last.Since) && t.NodeID == s.Last.From
 		if t.Slot != u.Slot || n.ID == s.Holder || isBeforeRestore {
 			continue
 		}

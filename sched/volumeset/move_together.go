@@ -13,9 +13,9 @@ import (
 func (p *Planner) setToMove(volume string) (s *state.VolumeSet, isNew bool, _ error) {
 	s = p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
-		on := p.having(volume)
+		on := p.usage.NodesWithData(volume)
 		if len(on) == 0 {
-			on = p.running(volume)
+			on = p.claimedOn(volume)
 		}
 		switch {
 		case len(on) == 0:
@@ -37,10 +37,11 @@ func (p *Planner) setToMove(volume string) (s *state.VolumeSet, isNew bool, _ er
 	}
 
 	for _, service := range p.services(s) { // its kept volumes follow its other ones
-		if named := p.namedSetOn(holder, service, s.Users[0].Slot); named != nil {
+		r := p.usage.ReplicaOn(service, s.Users[0].Slot, holder)
+		if named := p.namedSetOf(r); named != nil {
 			return named.Clone(), false, nil
 		}
-		for _, name := range p.namedVolumes(s, service) {
+		for _, name := range namedVolumes(r) {
 			if holder.Volume(name) != nil && p.View.VolumeSetOf(name) == nil {
 				return p.namedSetToMove(holder, name)
 			}
@@ -49,11 +50,12 @@ func (p *Planner) setToMove(volume string) (s *state.VolumeSet, isNew bool, _ er
 	return s, isNew, nil
 }
 
-// running returns the nodes that have a volume, changed or not, and a task that mounts it.
-func (p *Planner) running(volume string) (on []*state.Node) {
-	for _, at := range p.places[volume] {
-		if n := p.View.Node(at.node); hasAll(n, []string{volume}) && !slices.Contains(on, n) {
-			on = append(on, n)
+// claimedOn returns the nodes that have a volume, changed or not, and a replica that mounts it.
+func (p *Planner) claimedOn(volume string) (on []*state.Node) {
+	mountsIt := func(r *state.Replica) bool { return slices.Contains(r.Named, volume) || keeps(r, volume) }
+	for _, h := range p.usage.Named(volume) {
+		if slices.ContainsFunc(p.replicas[h.Node.ID], mountsIt) {
+			on = append(on, h.Node)
 		}
 	}
 	return on
@@ -70,7 +72,7 @@ func (p *Planner) namedSetToMove(holder *state.Node, volume string) (s *state.Vo
 	s = p.newSet(holder, volume, map[string]bool{})
 	p.adjustPolicy(s)
 	for _, name := range s.Volumes {
-		if on := p.having(name); len(on) > 1 {
+		if on := p.usage.NodesWithData(name); len(on) > 1 {
 			return nil, false, severalVolumes(name, on)
 		}
 	}
@@ -82,8 +84,8 @@ func (p *Planner) namedSetToMove(holder *state.Node, volume string) (s *state.Vo
 func (p *Planner) siblingSets(holder *state.Node, volumes []string) (siblings []*state.VolumeSet) {
 	seen := slices.Clone(volumes)
 	for i := 0; i < len(seen); i++ {
-		for _, at := range p.places[seen[i]] {
-			for _, name := range at.volumes {
+		for _, r := range p.mounters[seen[i]] {
+			for _, name := range r.Volumes {
 				switch s := p.View.VolumeSetOf(name); {
 				case slices.Contains(seen, name):
 				case s != nil:

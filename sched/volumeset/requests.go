@@ -35,7 +35,7 @@ func (notFound) Unwrap() error   { return state.ErrNotFound }
 
 // Move returns the change that begins to move a volume, with the others of its set. The errors are for users.
 func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
-	p.findPlaces()
+	p.indexReplicas()
 	if err := p.checkNoPath(volume); err != nil {
 		return state.Op{}, err
 	}
@@ -133,7 +133,7 @@ func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, 
 		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
 			"or name a store with --outside FILE")
 	}
-	p.findPlaces()
+	p.indexReplicas()
 	holder := p.View.Node(s.Holder)
 	switch {
 	case s.Change != nil:
@@ -242,7 +242,8 @@ func (p *Planner) Adopt(volume string, n *state.Node) []state.Op {
 // volume leaves its set, or the list of forks. A set's snapshots are deleted with its last volume, but not while
 // another node has a volume of that name, with which tasks would then start.
 func (p *Planner) Removed(volume, node string) (ops []state.Op) {
-	elsewhere := node != "" && slices.ContainsFunc(p.having(volume), func(n *state.Node) bool { return n.ID != node })
+	withData := state.NewInventory(p.View).NodesWithData(volume)
+	elsewhere := node != "" && slices.ContainsFunc(withData, func(n *state.Node) bool { return n.ID != node })
 	for _, old := range p.View.VolumeSets() {
 		s := old.Clone()
 		s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == volume })

@@ -14,45 +14,46 @@ import (
 // task: off a drained node, and after the task's named volumes. It moves in a set of its own (state.VolumeSet.Unnamed),
 // which ends after the move. kept.go has the kept volumes that join the set of the named ones instead.
 
-// keptSlots returns the slots that have kept volumes on a node, according to its records.
-func keptSlots(n *state.Node) (slots []state.VolumeUser) {
-	for _, record := range n.Claims {
-		if record.Kind == state.PathKept {
-			slots = append(slots, state.VolumeUser{Service: record.Service, Slot: record.Slot})
-		}
-	}
-	return slices.Compact(slots)
+// hasKeptToMove reports whether a node is drained, and has claims on kept volumes.
+func hasKeptToMove(n *state.Node) bool {
+	return drained(n) && slices.ContainsFunc(n.Claims, func(c state.Claim) bool { return c.Kind == state.PathKept })
 }
 
-// hasKeptToMove reports whether a node is drained, and has kept volumes.
-func hasKeptToMove(n *state.Node) bool { return drained(n) && len(keptSlots(n)) > 0 }
+// takesKeptAlong reports whether a replica's kept volumes follow its task. Those of a service that does not wait for
+// its data stay on their node.
+func takesKeptAlong(r *state.Replica) bool {
+	waits, _ := state.WaitsForVolumes(r.Service)
+	return waits && len(r.Kept) > 0
+}
 
-// keptVolumes returns the kept volumes with data that a slot has on a node, and that are in no set, nor about
-// to join one. A volume with an engine's random name is left out: its node replaces it once its task has stopped.
-func (p *Planner) keptVolumes(n *state.Node, slot state.VolumeUser) (names []string) {
-	service := p.View.ServiceByName(slot.Service)
-	if service == nil || service.PendingDelete {
+// replicaOf returns the slot of an unnamed set on its holder, or nil if the service is gone.
+func (p *Planner) replicaOf(s *state.VolumeSet) *state.Replica {
+	service := p.View.ServiceByName(s.Users[0].Service)
+	if service == nil {
 		return nil
 	}
-	for _, path := range n.Paths {
-		ofSlot := path.KeptFor(&service.Spec) && path.Slot == slot.Slot
-		movable := state.IsKept(path.Volume) && n.Volume(path.Volume) != nil
-		if !ofSlot || !movable {
-			continue
-		}
-		isFree := p.View.VolumeSetOf(path.Volume) == nil && !p.willJoin(path.Volume, n, service)
-		if path.KindFor(&service.Spec) != "" && isFree {
+	return p.usage.ReplicaOn(service, s.Users[0].Slot, p.View.Node(s.Holder))
+}
+
+// freeKept returns a replica's kept volumes with data that are in no set, nor about to join one. A volume with an
+// engine's random name is left out: its node replaces it once its task has stopped.
+func (p *Planner) freeKept(r *state.Replica) (names []string) {
+	for _, path := range r.Kept {
+		isMovable := state.IsKept(path.Volume) && r.Node.Volume(path.Volume) != nil
+		isFree := p.View.VolumeSetOf(path.Volume) == nil && !p.willJoin(r, path.Volume)
+		if isMovable && isFree && path.KindFor(&r.Service.Spec) != "" {
 			names = append(names, path.Volume)
 		}
 	}
 	return names
 }
 
-// unnamedSet returns a set without an ID for kept volumes of a slot.
-func (p *Planner) unnamedSet(n *state.Node, slot state.VolumeUser, volumes []string) *state.VolumeSet {
-	slot.Image = p.View.ServiceByName(slot.Service).Spec.TaskTemplate.ContainerSpec.Image
+// unnamedSet returns a set without an ID for kept volumes of a replica.
+func unnamedSet(r *state.Replica, volumes []string) *state.VolumeSet {
+	spec := &r.Service.Spec
 	return &state.VolumeSet{
-		Unnamed: true, Holder: n.ID, Epoch: 1, Users: []state.VolumeUser{slot},
+		Unnamed: true, Holder: r.Node.ID, Epoch: 1,
+		Users:   []state.VolumeUser{{Service: spec.Name, Slot: r.Slot, Image: spec.TaskTemplate.ContainerSpec.Image}},
 		Volumes: slices.Compact(slices.Sorted(slices.Values(volumes))),
 	}
 }
@@ -60,12 +61,17 @@ func (p *Planner) unnamedSet(n *state.Node, slot state.VolumeUser, volumes []str
 // planUnnamed creates the sets for kept volumes that have to begin a move, or are backed up.
 func (p *Planner) planUnnamed(taken map[string]bool) {
 	for _, n := range p.View.Nodes() {
-		for _, slot := range keptSlots(n) {
-			volumes := slices.DeleteFunc(p.keptVolumes(n, slot), func(name string) bool { return taken[name] })
-			if len(volumes) == 0 || !ready(n) || p.hasKeptSet(n, slot) {
+		for _, r := range p.replicas[n.ID] {
+			if !ready(n) || !takesKeptAlong(r) {
 				continue
 			}
-			s := p.unnamedSet(n, slot, volumes)
+
+			volumes := slices.DeleteFunc(p.freeKept(r), func(name string) bool { return taken[name] })
+			if len(volumes) == 0 || p.hasKeptSet(r) {
+				continue
+			}
+
+			s := unnamedSet(r, volumes)
 			p.backUpKept(s)
 			p.followTask(s)
 			if s.Change != nil || s.BackupOnly {
@@ -102,12 +108,12 @@ func (p *Planner) stepUnnamed(s *state.VolumeSet) (others []state.Op) {
 
 // followTask begins the move of an unnamed set if its task has to leave the holder.
 func (p *Planner) followTask(s *state.VolumeSet) {
-	services := p.services(s)
-	if len(services) == 0 {
+	r := p.replicaOf(s)
+	if r == nil {
 		return
 	}
-	holder := p.View.Node(s.Holder)
-	target, stays := p.otherData(s, services[0])
+	holder := r.Node
+	target, stays := p.otherData(s, r)
 	if stays || (target == "" && !drained(holder)) {
 		return
 	}
@@ -116,7 +122,7 @@ func (p *Planner) followTask(s *state.VolumeSet) {
 	if slices.ContainsFunc(p.slotTasks(s), elsewhere) || !p.leftBehind(s).Empty() {
 		return
 	}
-	target = cmp.Or(target, p.sharersNode(s, services[0]))
+	target = cmp.Or(target, p.sharersNode(s, r))
 	var why []reason.Message
 	for _, n := range p.candidates(s) {
 		if target != "" && n.ID != target {
@@ -173,33 +179,28 @@ func (p *Planner) awaitsStart(s *state.VolumeSet) bool {
 	return last != nil && last.Stopped && last.DesiredState == swarm.TaskStateShutdown
 }
 
-// namedVolumes returns the volumes that the slot of an unnamed set mounts by name.
-func (p *Planner) namedVolumes(s *state.VolumeSet, service *state.Service) []string {
-	t := &state.Task{ServiceID: service.ID, ServiceName: service.Spec.Name, NodeID: s.Holder, Slot: s.Users[0].Slot}
-	return state.TaskVolumes(t, service.Spec.TaskTemplate.ContainerSpec, service.Spec.Labels,
-		p.View.Node(s.Holder).Description)
+// namedVolumes returns the local volumes that a replica mounts by name, including those that are named after its node.
+func namedVolumes(r *state.Replica) []string {
+	spec := &r.Service.Spec
+	t := &state.Task{ServiceID: r.Service.ID, ServiceName: spec.Name, NodeID: r.Node.ID, Slot: r.Slot}
+	return state.TaskVolumes(t, spec.TaskTemplate.ContainerSpec, spec.Labels, r.Node.Description)
 }
 
-// otherData returns the node to which the other volumes of an unnamed set's slot have moved. stays is set if they tie
-// the task to the holder for now. The set follows only a finished move, because a move that is under way may still
+// otherData returns the node to which the other volumes of an unnamed set's replica have moved. stays is set if they
+// tie the task to the holder for now. The set follows only a finished move, because a move that is under way may still
 // fail.
-func (p *Planner) otherData(s *state.VolumeSet, service *state.Service) (movedTo string, stays bool) {
-	holder := p.View.Node(s.Holder)
-	named := p.namedVolumes(s, service)
-	task := &state.Task{ServiceName: service.Spec.Name, Slot: s.Users[0].Slot}
-	for _, name := range append(named, keptInSets(p.View.VolumeSets(), task, named)...) {
-		set := p.View.VolumeSetOf(name)
-		if set != nil && set.Holder != s.Holder {
-			return set.Holder, false
-		}
-		v := holder.Volume(name)
-		hasData := v != nil && !v.Unchanged
-		if set != nil || hasData {
-			return "", true
-		}
+func (p *Planner) otherData(s *state.VolumeSet, r *state.Replica) (movedTo string, stays bool) {
+	if sets := p.setsOf(r); len(sets) > 0 && sets[0].Holder != s.Holder {
+		return sets[0].Holder, false
 	}
+
+	hasData := func(name string) bool { return p.usage.Find(s.Holder, name).IsWritten() }
+	if p.namedSetOf(r) != nil || slices.ContainsFunc(namedVolumes(r), hasData) {
+		return "", true
+	}
+
 	for _, o := range p.View.VolumeSets() {
-		sameSlot := o.ID != s.ID && o.MovesWith(&state.Task{ServiceName: service.Spec.Name, Slot: s.Users[0].Slot})
+		sameSlot := o.ID != s.ID && o.MovesWith(&state.Task{ServiceName: r.Service.Spec.Name, Slot: r.Slot})
 		if !sameSlot {
 			continue
 		}
@@ -213,20 +214,17 @@ func (p *Planner) otherData(s *state.VolumeSet, service *state.Service) (movedTo
 	return "", false
 }
 
-// sharersNode returns the node to which the tasks go that share an unchanged volume with an unnamed set's slot, or "".
-func (p *Planner) sharersNode(s *state.VolumeSet, service *state.Service) string {
-	named := p.namedVolumes(s, service)
-	if len(named) == 0 || !state.SharesVolumes(&service.Spec) {
+// sharersNode returns the node to which the tasks go that share an unchanged volume with an unnamed set's replica, or
+// "".
+func (p *Planner) sharersNode(s *state.VolumeSet, r *state.Replica) string {
+	if len(r.Named) == 0 || !state.SharesVolumes(&r.Service.Spec) {
 		return ""
 	}
-	for _, name := range named {
-		for _, at := range p.places[name] {
-			n := p.View.Node(at.node)
-			if n == nil || n.ID == s.Holder {
-				continue
-			}
-			if state.SharesVolumes(&at.service.Spec) && p.cannotRun(s, n, ignoreRoom).Empty() {
-				return n.ID
+	for _, name := range r.Named {
+		for _, o := range p.mounters[name] {
+			hasGone := runsElsewhere(o, s.Holder) && state.SharesVolumes(&o.Service.Spec)
+			if hasGone && p.cannotRun(s, o.Node, ignoreRoom).Empty() {
+				return o.Node.ID
 			}
 		}
 	}
@@ -240,13 +238,9 @@ func (p *Planner) sharersNode(s *state.VolumeSet, service *state.Service) string
 
 // keptSet returns the set that moves a volume of a node, if a slot keeps that volume. Otherwise it returns nil.
 func (p *Planner) keptSet(n *state.Node, volume string) *state.VolumeSet {
-	for _, slot := range keptSlots(n) {
-		service := p.View.ServiceByName(slot.Service)
-		kept := func(path state.DataPath) bool {
-			return path.Volume == volume && path.Slot == slot.Slot && path.KeptFor(&service.Spec)
-		}
-		if service != nil && !service.PendingDelete && slices.ContainsFunc(n.Paths, kept) {
-			s := p.unnamedSet(n, slot, append(p.keptVolumes(n, slot), volume))
+	for _, r := range p.replicas[n.ID] {
+		if takesKeptAlong(r) && keeps(r, volume) {
+			s := unnamedSet(r, append(p.freeKept(r), volume))
 			s.ID = p.NewID()
 			return s
 		}

@@ -29,7 +29,7 @@ func (p *Planner) findPassive(s *state.VolumeSet) {
 	}
 	for _, name := range s.Volumes {
 		v := holder.Volume(name)
-		isWritable := slices.ContainsFunc(p.places[name], func(at *place) bool { return at.writes(name) })
+		isWritable := slices.ContainsFunc(p.mounters[name], func(r *state.Replica) bool { return r.Writes(name) })
 		isWritable = isWritable || isKeptData(holder, name)
 		isPassive := !isWritable || (v != nil && v.Unchanged) || p.isBesideDatabase(name)
 		// A new holder reports every volume as changed, until a task has brought the seed to compare it with.
@@ -45,8 +45,8 @@ func (p *Planner) findPassive(s *state.VolumeSet) {
 // isBesideDatabase reports whether a volume is kept for a PostgreSQL server. Unless it has the database, whatever else
 // the server leaves there must not stop its WAL.
 func (p *Planner) isBesideDatabase(volume string) bool {
-	return state.IsKept(volume) && slices.ContainsFunc(p.places[volume], func(at *place) bool {
-		return dbimage.IsPostgres(at.service.Spec.TaskTemplate.ContainerSpec.Image)
+	return state.IsKept(volume) && slices.ContainsFunc(p.mounters[volume], func(r *state.Replica) bool {
+		return dbimage.IsPostgres(r.Service.Spec.TaskTemplate.ContainerSpec.Image)
 	})
 }
 
@@ -59,8 +59,8 @@ func isKeptData(n *state.Node, volume string) bool {
 // runsWith reports whether a service that mounts a volume has a running task on a node.
 func (p *Planner) runsWith(volume string, n *state.Node) bool {
 	runs := func(t *state.Task) bool { return t.NodeID == n.ID && t.Status.State == swarm.TaskStateRunning }
-	return slices.ContainsFunc(p.places[volume],
-		func(at *place) bool { return slices.ContainsFunc(p.View.TasksByService(at.service.ID), runs) })
+	return slices.ContainsFunc(p.mounters[volume],
+		func(r *state.Replica) bool { return slices.ContainsFunc(p.View.TasksByService(r.Service.ID), runs) })
 }
 
 // followMigrations notes the end of pre_start hooks that may have changed the volumes. Unless the WAL carries their

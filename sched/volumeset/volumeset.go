@@ -32,7 +32,10 @@ type Planner struct {
 	NewID   func() string
 	Filters Filters
 
-	places map[string][]*place // by volume
+	usage *state.Usage
+	// replicas are by the ID of their node, and mounters by their Volumes. Of a service's replicas with the same
+	// volumes, mounters has only the first.
+	replicas, mounters map[string][]*state.Replica
 	// leaving has, by their holder, the target of the unnamed sets that begin to move in this plan.
 	leaving map[string]string
 	last    map[string][]*state.Task // see lastTasks
@@ -55,7 +58,7 @@ func (p *Planner) Plan() Plan {
 	if len(sets) == 0 && !p.mayNeedSet() {
 		return Plan{}
 	}
-	p.findPlaces()
+	p.indexReplicas()
 	p.leaving = map[string]string{}
 	taken := map[string]bool{}
 	sets, inPlace := p.splitInPlace(sets)
@@ -76,20 +79,18 @@ func (p *Planner) Plan() Plan {
 		}
 	}
 	hasSet := func(volume string) bool { return p.View.VolumeSetOf(volume) != nil }
-	for _, name := range slices.Sorted(maps.Keys(p.places)) {
-		for _, at := range p.places[name] {
-			if !asks(at.service) || taken[name] || slices.ContainsFunc(at.volumes, hasSet) {
+	for _, name := range slices.Sorted(maps.Keys(p.mounters)) {
+		for _, r := range p.mounters[name] {
+			if !asks(r.Service) || taken[name] || slices.ContainsFunc(r.Volumes, hasSet) {
 				continue
 			}
-			holder := p.holderOf(at)
-			if holder == nil {
+			if !hasAll(r.Node, r.Volumes) {
 				p.plan.Tasks = true
 				continue
 			}
-			p.create(p.newSet(holder, name, taken), taken)
+			p.create(p.newSet(r.Node, name, taken), taken)
 		}
 	}
-	p.planKept(taken)
 	p.planBackups(taken)
 	p.planUnnamed(taken)
 	p.planInPlace(inPlace)
