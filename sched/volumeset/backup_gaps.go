@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -17,39 +15,61 @@ const reportTime = 2 * time.Minute
 // it also tells what a backup of the state lacked.
 func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 	p.indexReplicas()
-	data := p.surveyData()
 
 	for _, n := range p.View.Nodes() {
-		items := data.items[n.ID]
-		refused := p.selectItems(n, items).refused
-
-		for _, it := range items {
-			var g state.BackupGap
-			if it.path != "" {
-				g = p.pathGap(n, it, refused[it.path])
-			} else {
-				g.Cause = p.volumeGap(n, it)
-			}
-
-			if _, u := it.choice(); g.Cause != "" {
-				g.Name, g.Node = cmp.Or(it.path, it.name), n.Name()
-				g.Service, g.Target = u.service.Spec.Name, u.Target
-				gaps = append(gaps, g)
-			}
+		members := membersOf(p.replicas[n.ID])
+		refused := p.selectMembers(n, members).refused
+		for _, m := range members {
+			gaps = append(gaps, p.memberGap(n, m, refused[m.path]))
 		}
 
 		gaps = append(gaps, p.newUnnamedGaps(n)...)
 	}
 
-	for _, u := range data.unreachable {
-		gaps = append(gaps, unreachableGap(u))
+	for _, s := range p.View.Services() {
+		gaps = append(gaps, p.unreachableGaps(s)...)
 	}
+	for name := range p.mounters {
+		gaps = append(gaps, p.unclaimedGaps(name)...)
+	}
+	gaps = slices.DeleteFunc(gaps, func(g state.BackupGap) bool { return g.Cause == "" })
 
 	order := func(a, b state.BackupGap) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Service, b.Service))
 	}
 	slices.SortStableFunc(gaps, order)
 	return slices.CompactFunc(gaps, func(a, b state.BackupGap) bool { return order(a, b) == 0 })
+}
+
+// memberGap returns why a volume or path of a node is not backed up. It has no Cause if it is.
+func (p *Planner) memberGap(n *state.Node, m *member, refused state.GapCause) (g state.BackupGap) {
+	if m.path != "" {
+		g = p.pathGap(n, m, refused)
+	} else {
+		g.Cause = p.volumeGap(n, m)
+	}
+
+	_, u := m.choice()
+	g.Name, g.Node = cmp.Or(m.path, m.name), n.Name()
+	g.Service, g.Target = u.Service.Spec.Name, u.Target
+	return g
+}
+
+// unclaimedGaps returns the gaps for a volume that was filled before the first task of its services. No set can have it
+// until the leader has sent a task there.
+func (p *Planner) unclaimedGaps(volume string) (gaps []state.BackupGap) {
+	mounters := p.mounters[volume]
+	if slices.ContainsFunc(mounters, func(r *state.Replica) bool { return r.Node != nil }) {
+		return nil
+	}
+
+	m := findMember(membersOf(mounters), volume)
+	for _, n := range p.usage.NodesWithData(volume) {
+		if m != nil && p.allows(n, mounters[0].Service) {
+			gaps = append(gaps, p.memberGap(n, m, ""))
+		}
+	}
+	return gaps
 }
 
 // newUnnamedGaps returns a gap for each unnamed volume of a node that may have data which the node has not reported
@@ -76,16 +96,30 @@ func (p *Planner) newUnnamedGaps(n *state.Node) (gaps []state.BackupGap) {
 	return gaps
 }
 
-// unreachableGap returns the gap for data that no node can back up.
-func unreachableGap(u use) state.BackupGap {
+// unreachableGaps returns the gaps for a service's data that no node can back up.
+func (p *Planner) unreachableGaps(s *state.Service) (gaps []state.BackupGap) {
+	replicas := p.usage.Replicas(s)
+	for _, r := range replicas {
+		if r.Node == nil && r != replicas[0] {
+			continue
+		}
+
+		for _, u := range slices.DeleteFunc(r.Uses(), canBackUp) {
+			gaps = append(gaps, unreachableGap(u))
+		}
+	}
+	return gaps
+}
+
+func unreachableGap(u state.Use) state.BackupGap {
 	g := state.BackupGap{
-		Cause: state.GapShared, Name: cmp.Or(u.Path, u.Volume), Service: u.service.Spec.Name, Target: u.Target,
+		Cause: state.GapShared, Name: cmp.Or(u.Path, u.Volume), Service: u.Service.Spec.Name, Target: u.Target,
 	}
 
 	if u.Kind == state.DataDropped {
 		g.Cause, g.Name = state.GapDropped, u.Target
 	}
-	if u.Backup(u.service.Spec.Labels) == state.BackupDeclined {
+	if u.Choice() == state.BackupDeclined {
 		g.Cause = state.GapOptedOut
 	}
 
@@ -94,12 +128,12 @@ func unreachableGap(u use) state.BackupGap {
 
 // pathGap returns why a path of a node is not backed up. It has no Cause if the path is. refused is the
 // cause that selectPaths has given, if any.
-func (p *Planner) pathGap(n *state.Node, it *item, refused state.GapCause) (g state.BackupGap) {
-	found := cmp.Or(machinePath(n, it.path), &state.MachinePath{})
+func (p *Planner) pathGap(n *state.Node, m *member, refused state.GapCause) (g state.BackupGap) {
+	found := cmp.Or(machinePath(n, m.path), &state.MachinePath{})
 	g.Size = found.Size
 
-	switch choice, _ := it.choice(); {
-	case goesOffSite(p.setWithPath(n, it.path)) && found.Err == "":
+	switch choice, _ := m.choice(); {
+	case goesOffSite(p.setWithPath(n, m.path)) && found.Err == "":
 	case choice == state.BackupDeclined:
 		g.Cause = state.GapOptedOut
 	case p.storeID() == "" && refused != state.GapShared:
@@ -114,28 +148,30 @@ func (p *Planner) pathGap(n *state.Node, it *item, refused state.GapCause) (g st
 }
 
 // volumeGap returns why a volume of a node is not backed up, or "" if it is, or has no data.
-func (p *Planner) volumeGap(n *state.Node, it *item) state.GapCause {
-	ordinary := p.View.VolumeSetOf(it.name)
-	isOtherVolume := ordinary != nil && ordinary.Holder != n.ID && p.staysInPlace(n, it)
-	if (goesOffSite(ordinary) && !isOtherVolume) || goesOffSite(p.View.VolumeSetOn(n.ID, it.name)) {
+func (p *Planner) volumeGap(n *state.Node, m *member) state.GapCause {
+	ordinary := p.View.VolumeSetOf(m.name)
+	isOtherVolume := ordinary != nil && ordinary.Holder != n.ID && p.staysInPlace(n, m)
+	if (goesOffSite(ordinary) && !isOtherVolume) || goesOffSite(p.View.VolumeSetOn(n.ID, m.name)) {
 		return ""
 	}
 
-	v := n.Volume(it.name)
-	if it.is(state.DataCache) || (v != nil && v.Unchanged) || (v == nil && !it.isWritten()) {
+	v := n.Volume(m.name)
+	if m.is(state.DataCache) || (v != nil && v.Unchanged) || (v == nil && !m.isWritten()) {
 		return ""
 	}
 
-	running := slices.IndexFunc(it.uses,
-		func(u use) bool { return u.task != nil && u.task.Status.State == swarm.TaskStateRunning })
-	choice, _ := it.choice()
+	replicas := p.replicas[n.ID]
+	running := slices.IndexFunc(replicas, func(r *state.Replica) bool {
+		return r.Runs() && slices.ContainsFunc(m.uses, func(u state.Use) bool { return u.Service == r.Service })
+	})
+	choice, _ := m.choice()
 
 	switch {
 	case v == nil && running < 0:
 		return ""
 	case choice == state.BackupDeclined:
 		return state.GapOptedOut
-	case v == nil && p.Now.Sub(it.uses[running].task.RunningAt) > reportTime:
+	case v == nil && p.Now.Sub(replicas[running].Task.RunningAt) > reportTime:
 		return state.GapShared // nodes report only the volumes on their own disks
 	case p.storeID() == "":
 		return state.GapStateOnly

@@ -24,7 +24,6 @@ func (p *Planner) planInPlace(sets []*state.VolumeSet) {
 	}
 
 	handed := p.handToOrdinarySets()
-	data := p.surveyData()
 	p.plan.Tasks = p.plan.Tasks || p.followsTasks(sets)
 
 	byHolder := map[string][]*state.VolumeSet{}
@@ -35,7 +34,7 @@ func (p *Planner) planInPlace(sets []*state.VolumeSet) {
 	var created []*state.VolumeSet
 	for _, n := range p.View.Nodes() {
 		if p.isSettled(n, byHolder[n.ID]) && !handed[n.ID] {
-			created = append(created, p.assignMembers(n, byHolder[n.ID], data.items[n.ID])...)
+			created = append(created, p.assignMembers(n, byHolder[n.ID], membersOf(p.replicas[n.ID]))...)
 		}
 	}
 
@@ -122,14 +121,16 @@ func (p *Planner) stepInPlace(s *state.VolumeSet) (others []state.Op) {
 // stillNeeds reports whether one of a set's Users would need the set back. assignMembers knows better while the holder
 // answers.
 func (p *Planner) stillNeeds(s *state.VolumeSet, u state.VolumeUser) bool {
+	service := p.View.ServiceByName(u.Service)
 	if p.View.Node(s.Holder).Answers() {
-		service := p.View.ServiceByName(u.Service)
-		return service != nil && !service.PendingDelete
+		return service != nil
 	}
 
-	service := p.remainingUser(s, u)
-	if service == nil || service.Mode().PerNode() || s.IsWritten() {
-		return service != nil
+	if !p.usage.StillUses(s, u) {
+		return false
+	}
+	if service.Mode().PerNode() || s.IsWritten() {
+		return true
 	}
 
 	// A replica that only reads the files can do with those of another node.

@@ -12,20 +12,20 @@ import (
 // selection is what a node's sets in place should have.
 type selection struct {
 	// members are in the order of their names. A path includes the uses of the paths below it.
-	members []*item
+	members []*member
 	// refused says why a path does not join by itself.
 	refused map[string]state.GapCause
 }
 
-// selectItems decides which of a node's items belong in sets in place.
-func (p *Planner) selectItems(n *state.Node, items []*item) (chosen selection) {
-	var paths []*item
-	for _, it := range items {
+// selectMembers decides which of the volumes and paths that services use on a node belong in sets in place.
+func (p *Planner) selectMembers(n *state.Node, inUse []*member) (chosen selection) {
+	var paths []*member
+	for _, m := range inUse {
 		switch {
-		case it.path != "":
-			paths = append(paths, it)
-		case p.staysInPlace(n, it):
-			chosen.members = append(chosen.members, it)
+		case m.path != "":
+			paths = append(paths, m)
+		case p.staysInPlace(n, m):
+			chosen.members = append(chosen.members, m)
 		}
 	}
 
@@ -33,101 +33,94 @@ func (p *Planner) selectItems(n *state.Node, items []*item) (chosen selection) {
 	chosen.refused = refused
 
 	for _, outer := range outermost(joined) {
-		member := &item{name: outer.name, path: outer.path}
-		for _, it := range paths {
-			if state.IsWithin(it.path, outer.path) {
-				member.uses = append(member.uses, it.uses...)
+		whole := &member{name: outer.name, path: outer.path}
+		for _, m := range paths {
+			if state.IsWithin(m.path, outer.path) {
+				whole.uses = append(whole.uses, m.uses...)
 			}
 		}
-		chosen.members = append(chosen.members, member)
+		chosen.members = append(chosen.members, whole)
 	}
 
-	slices.SortFunc(chosen.members, func(a, b *item) int { return cmp.Compare(a.name, b.name) })
+	slices.SortFunc(chosen.members, func(a, b *member) int { return cmp.Compare(a.name, b.name) })
 	return chosen
 }
 
 // staysInPlace reports whether a node's volume is backed up by a set in place.
-func (p *Planner) staysInPlace(n *state.Node, it *item) bool {
-	if choice, _ := it.choice(); choice != state.BackupAlways {
+func (p *Planner) staysInPlace(n *state.Node, m *member) bool {
+	if choice, _ := m.choice(); choice != state.BackupAlways {
 		return false
 	}
 
-	isMember := p.View.VolumeSetOn(n.ID, it.name) != nil
-	if v := n.Volume(it.name); !isMember && (v == nil || v.Unchanged) {
+	isMember := p.View.VolumeSetOn(n.ID, m.name) != nil
+	if v := n.Volume(m.name); !isMember && (v == nil || v.Unchanged) {
 		return false
 	}
 
-	other := p.View.VolumeSetOf(it.name)
+	other := p.View.VolumeSetOf(m.name)
 	if other == nil {
-		return isMember || p.isPerNode(n, it) // a member stays until an ordinary set takes it over
+		return isMember || p.isPerNode(n, m) // a member stays until an ordinary set takes it over
 	}
 
-	// Another node's volume of this name has an ordinary set. This one counts if a task uses it all the same.
-	hasTask := slices.ContainsFunc(it.uses, func(u use) bool { return u.task != nil })
-	return other.Holder != n.ID && hasTask && (isMember || p.atRest(other))
+	// Another node's volume of this name has an ordinary set. This one is a replica's data all the same.
+	return other.Holder != n.ID && (isMember || p.atRest(other))
 }
 
 // isPerNode reports whether a node's volume cannot have an ordinary set, because other nodes may use its name, too.
-func (p *Planner) isPerNode(n *state.Node, it *item) bool {
-	if u := it.uses[0]; u.Kind == state.DataUnnamed || u.Kind == state.DataCache {
-		return state.Spreads(u.service, "") || !state.IsKept(it.name)
+func (p *Planner) isPerNode(n *state.Node, m *member) bool {
+	if u := m.uses[0]; u.Kind == state.DataUnnamed || u.Kind == state.DataCache {
+		return state.Spreads(u.Service, "") || !state.IsKept(m.name)
 	}
 
-	mounters := p.mounters[it.name]
-	switch {
-	case len(mounters) == 0: // it is named after its node
-		return true
-	case slices.ContainsFunc(mounters, replicaAsks):
-		return false
-	case p.spreader(it.name, n) != nil:
+	mounters := p.mounters[m.name]
+	if len(mounters) == 0 { // it is named after its node
 		return true
 	}
-
-	isUndecided := len(p.usage.NodesWithData(it.name)) > 1 && p.backupHolder(it.name) == nil
-	return isUndecided && it.uses[0].task == nil
+	return !slices.ContainsFunc(mounters, replicaAsks) && p.spreader(m.name, n) != nil
 }
 
 // selectPaths returns the paths of a node that are backed up, including nested ones, and why others are not. Snapshots
 // are stored on the node first, so the paths that join by themselves may fill only half of its free disk. The smallest
 // come first.
-func (p *Planner) selectPaths(n *state.Node, paths []*item) (joined []*item, refused map[string]state.GapCause) {
+func (p *Planner) selectPaths(n *state.Node, paths []*member) (joined []*member, refused map[string]state.GapCause) {
 	refused = map[string]state.GapCause{}
 
-	var candidates []*item
-	for _, it := range paths {
-		found := machinePath(n, it.path)
-		set := p.setWithPath(n, it.path)
+	var candidates []*member
+	for _, m := range paths {
+		found := machinePath(n, m.path)
+		set := p.setWithPath(n, m.path)
 
-		switch choice, _ := it.choice(); {
+		switch choice, _ := m.choice(); {
 		case choice == state.BackupDeclined:
 		case found != nil && found.Err != "":
 			// It would fail the snapshots of its set. That is right only if they would otherwise lose data.
-			if set != nil && hasSnapshots(set) && it.isWritten() {
-				joined = append(joined, it)
+			if set != nil && hasSnapshots(set) && m.isWritten() {
+				joined = append(joined, m)
 			}
 		case set != nil:
-			joined = append(joined, it)
+			joined = append(joined, m)
 		case found == nil:
 		case choice == state.BackupAlways:
-			joined = append(joined, it)
+			joined = append(joined, m)
 		case found.Shared:
-			refused[it.path] = state.GapShared
-		case p.isAddedByUpgrade(it) && (!found.Counted || found.Size > state.MaxUpgradedPath):
-			refused[it.path] = state.GapUndecided
-		case p.hasSize(n, it, found) && n.Disk.Snapshots > 0:
-			candidates = append(candidates, it)
+			refused[m.path] = state.GapShared
+		case p.isAddedByUpgrade(m) && (!found.Counted || found.Size > state.MaxUpgradedPath):
+			refused[m.path] = state.GapUndecided
+		case p.hasSize(n, m, found) && n.Disk.Snapshots > 0:
+			candidates = append(candidates, m)
 		}
 	}
 
-	slices.SortStableFunc(candidates, func(a, b *item) int { return cmp.Compare(sizeOf(n, a.path), sizeOf(n, b.path)) })
-	for _, it := range candidates {
-		with := append(slices.Clone(joined), it)
-		isStoredAnyway := !slices.Contains(outermost(with), it)
+	bySize := func(a, b *member) int { return cmp.Compare(sizeOf(n, a.path), sizeOf(n, b.path)) }
+	slices.SortStableFunc(candidates, bySize)
+	for _, m := range candidates {
+		with := append(slices.Clone(joined), m)
+		isStoredAnyway := !slices.Contains(outermost(with), m)
 
 		if isStoredAnyway || p.unstoredBytes(n, with) <= n.Disk.Snapshots/2 {
 			joined = with
 		} else {
-			refused[it.path] = state.GapTooLarge
+			refused[m.path] = state.GapTooLarge
 		}
 	}
 
@@ -135,30 +128,29 @@ func (p *Planner) selectPaths(n *state.Node, paths []*item) (joined []*item, ref
 }
 
 // isAddedByUpgrade reports whether a path outside the project has a service from before state.Backups.Upgraded.
-func (p *Planner) isAddedByUpgrade(it *item) bool {
+func (p *Planner) isAddedByUpgrade(m *member) bool {
 	backups := p.View.Cluster().Backups
-	if backups == nil || it.is(state.DataProject) {
+	if backups == nil || m.is(state.DataProject) {
 		return false
 	}
-	return slices.ContainsFunc(it.uses, func(u use) bool { return u.service.CreatedAt.Before(backups.Upgraded) })
+	return slices.ContainsFunc(m.uses, func(u state.Use) bool { return u.Service.CreatedAt.Before(backups.Upgraded) })
 }
 
 // hasSize reports whether the size that a node has reported can decide about a path. A swarm without feature.AllPaths
 // has no reports that are Counted, and backs up a project's paths and the recorded directories.
-func (p *Planner) hasSize(n *state.Node, it *item, found *state.MachinePath) bool {
-	if found.Counted || it.is(state.DataProject) {
+func (p *Planner) hasSize(n *state.Node, m *member, found *state.MachinePath) bool {
+	if found.Counted || m.is(state.DataProject) {
 		return true
 	}
 
-	isIt := func(at state.DataPath) bool { return at.Kind == state.PathDirectory && at.Path == it.path }
-	return !feature.AllPaths.At(p.View.Level()) && slices.ContainsFunc(n.Paths, isIt)
+	return !feature.AllPaths.At(p.View.Level()) && p.usage.Find(n.ID, m.path).Exists()
 }
 
 // unstoredBytes returns the size of those of the paths that have no snapshot on their node yet.
-func (p *Planner) unstoredBytes(n *state.Node, paths []*item) (sum int64) {
-	for _, it := range outermost(paths) {
-		if s := p.setWithPath(n, it.path); s == nil || s.Copy(n.ID).Snapshot == "" {
-			sum += sizeOf(n, it.path)
+func (p *Planner) unstoredBytes(n *state.Node, paths []*member) (sum int64) {
+	for _, m := range outermost(paths) {
+		if s := p.setWithPath(n, m.path); s == nil || s.Copy(n.ID).Snapshot == "" {
+			sum += sizeOf(n, m.path)
 		}
 	}
 	return sum
@@ -174,9 +166,9 @@ func (p *Planner) setWithPath(n *state.Node, at string) *state.VolumeSet {
 }
 
 // outermost returns the paths that are not below another of them.
-func outermost(paths []*item) []*item {
-	return slices.DeleteFunc(slices.Clone(paths), func(it *item) bool {
-		return slices.ContainsFunc(paths, func(o *item) bool { return o != it && state.IsWithin(it.path, o.path) })
+func outermost(paths []*member) []*member {
+	return slices.DeleteFunc(slices.Clone(paths), func(m *member) bool {
+		return slices.ContainsFunc(paths, func(o *member) bool { return o != m && state.IsWithin(m.path, o.path) })
 	})
 }
 

@@ -4,146 +4,66 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// assignMembers gives the sets of a node the members and users that they should have. It returns the sets to create.
-func (p *Planner) assignMembers(n *state.Node, sets []*state.VolumeSet, items []*item) (created []*state.VolumeSet) {
-	members := p.selectItems(n, items).members
-	for _, s := range sets {
-		if old := p.View.VolumeSet(s.ID); !old.InPlace { // see becomesInPlace
-			members = withItemsOf(s, members, items)
-		}
-	}
-
-	isMember := func(it *item) bool {
-		return slices.ContainsFunc(sets, func(s *state.VolumeSet) bool { return slices.Contains(s.Volumes, it.name) })
-	}
-	isTaken := func(it *item) bool { return isMember(it) || p.joinsOrdinarySet(n, it.name) }
-
-	var joining []*item
-	if p.storeID() != "" {
-		joining = slices.DeleteFunc(slices.Clone(members), isTaken)
-	}
-
-	// A new member joins a set of one of its users, so that their data is of one instant.
-	for len(joining) > 0 {
-		i, s := firstSibling(joining, slices.Concat(sets, created))
-		if s == nil {
-			s = &state.VolumeSet{ID: p.NewID(), Holder: n.ID, Epoch: 1, InPlace: true, BackupOnly: true, OwnKey: true}
-			created = append(created, s)
-		}
-
-		addMember(s, joining[i])
-		joining = slices.Delete(joining, i, i+1)
-	}
-
-	for _, s := range slices.Concat(sets, created) {
-		refreshMembers(s, n, members, items)
-	}
-
-	return created
+// member is a volume or a path of one node that a set in place may have, with all its uses there.
+type member struct {
+	// name is what a set calls it. For a path, that is its state.PathVolume.
+	name string
+	path string
+	uses []state.Use
 }
 
-// withItemsOf adds the items that a set has to members.
-func withItemsOf(s *state.VolumeSet, members, items []*item) []*item {
-	for _, it := range items {
-		if slices.Contains(s.Volumes, it.name) && findItem(members, it.name) == nil {
-			members = append(members, it)
-		}
-	}
-	return members
-}
+// canBackUp reports whether a node can back up some data. Shared storage is not its own, and some volumes end with
+// their task.
+func canBackUp(u state.Use) bool { return u.Kind != state.DataShared && u.Kind != state.DataDropped }
 
-// firstSibling returns the index of the first item that shares a user with a set of its kind, and that set. Without
-// one, it returns 0 and nil.
-func firstSibling(items []*item, sets []*state.VolumeSet) (int, *state.VolumeSet) {
-	for i, it := range items {
-		for _, s := range sets {
-			usesSet := func(u use) bool { return s.UsedBy(&state.Task{ServiceName: u.service.Spec.Name, Slot: u.slot}) }
-			if (it.path != "") == (len(s.Paths) > 0) && slices.ContainsFunc(it.uses, usesSet) {
-				return i, s
+// membersOf returns the volumes and paths of replicas on one node, in the order of their names.
+func membersOf(replicas []*state.Replica) []*member {
+	byName := map[string]*member{}
+	for _, r := range replicas {
+		for _, u := range r.Uses() {
+			if !canBackUp(u) {
+				continue
 			}
-		}
-	}
-	return 0, nil
-}
 
-func addMember(s *state.VolumeSet, it *item) {
-	s.Volumes = append(s.Volumes, it.name)
-	slices.Sort(s.Volumes)
-
-	if it.path != "" {
-		if s.Paths == nil {
-			s.Paths = map[string]string{}
-		}
-		s.Paths[it.name] = it.path
-	}
-
-	addUsers(s, it)
-}
-
-func addUsers(s *state.VolumeSet, it *item) {
-	for _, u := range it.uses {
-		spec := &u.service.Spec
-		s.Users = append(s.Users, state.VolumeUser{
-			Service: spec.Name, Slot: u.slot, Image: spec.TaskTemplate.ContainerSpec.Image,
-			Before: spec.Labels[state.LabelVolumeBefore],
-		})
-	}
-
-	slices.SortFunc(s.Users, func(a, b state.VolumeUser) int {
-		return cmp.Or(strings.Compare(a.Service, b.Service), cmp.Compare(a.Slot, b.Slot))
-	})
-	s.Users = slices.Compact(s.Users)
-}
-
-// refreshMembers sets the Users and Passive of a set on a node, and removes what no longer belongs in it. members is
-// what the node's sets should have, and items is all that services use there.
-func refreshMembers(s *state.VolumeSet, n *state.Node, members, items []*item) {
-	wasPassive := s.Passive
-	s.Users, s.Passive = nil, nil
-
-	for _, name := range s.Volumes {
-		it := findItem(members, name)
-		if it != nil {
-			addUsers(s, it)
-		}
-		if (it == nil && slices.Contains(wasPassive, name)) || (it != nil && !it.isWritten()) {
-			s.Passive = append(s.Passive, name)
+			name := u.Volume
+			if u.Path != "" {
+				name = state.PathVolume(u.Path)
+			}
+			if byName[name] == nil {
+				byName[name] = &member{name: name, path: u.Path}
+			}
+			byName[name].uses = append(byName[name].uses, u)
 		}
 	}
 
-	removeMembers(s, func(name string) bool {
-		at, isPath := s.Paths[name]
-		isInUse := findItem(items, name) != nil
+	return slices.SortedFunc(maps.Values(byName), func(a, b *member) int { return cmp.Compare(a.name, b.name) })
+}
 
-		switch {
-		case findItem(members, name) != nil:
-			return !isPath && n.Volume(name) == nil && !hasSnapshots(s)
-		case isInUse:
-			return true
-		case isPath: // the last paths of a set stay for its final snapshot
-			overlaps := func(it *item) bool { return it.path != "" && state.Overlap(it.path, at) }
-			return len(s.Users) > 0 || slices.ContainsFunc(members, overlaps)
+// isWritten reports whether a task can write to the member.
+func (m *member) isWritten() bool {
+	return slices.ContainsFunc(m.uses, func(u state.Use) bool { return !u.ReadOnly })
+}
+
+func (m *member) is(kind state.DataKind) bool {
+	return slices.ContainsFunc(m.uses, func(u state.Use) bool { return u.Kind == kind })
+}
+
+// choice returns what the backup does with the member, and the use that decides that: the one that wants the most. A
+// service that only reads the member cannot overrule writers that have all declined.
+func (m *member) choice() (state.BackupChoice, state.Use) {
+	byChoice := func(a, b state.Use) int { return cmp.Compare(a.Choice(), b.Choice()) }
+
+	writers := slices.DeleteFunc(slices.Clone(m.uses), func(u state.Use) bool { return u.ReadOnly })
+	if len(writers) > 0 {
+		if u := slices.MinFunc(writers, byChoice); u.Choice() == state.BackupDeclined {
+			return state.BackupDeclined, u
 		}
-		return n.Volume(name) == nil
-	})
-}
-
-func removeMembers(s *state.VolumeSet, leaves func(name string) bool) {
-	s.Volumes = slices.DeleteFunc(s.Volumes, leaves)
-
-	hasLeft := func(name string) bool { return !slices.Contains(s.Volumes, name) }
-	s.Passive = slices.DeleteFunc(s.Passive, hasLeft)
-	maps.DeleteFunc(s.Paths, func(name, _ string) bool { return hasLeft(name) })
-}
-
-func findItem(items []*item, name string) *item {
-	if i := slices.IndexFunc(items, func(it *item) bool { return it.name == name }); i >= 0 {
-		return items[i]
 	}
-	return nil
+
+	u := slices.MinFunc(m.uses, byChoice)
+	return u.Choice(), u
 }

@@ -225,8 +225,7 @@ func (p *Planner) namedAfterHolder(s *state.VolumeSet, n *state.Node) string {
 			continue
 		}
 
-		before := seat{service: service, slot: u.Slot, node: holder}.uses()
-		after := seat{service: service, slot: u.Slot, node: target}.uses()
+		before, after := state.UsesOf(service, u.Slot, holder), state.UsesOf(service, u.Slot, target)
 		for i := range before {
 			was, is := before[i].Volume+before[i].Path, after[i].Volume+after[i].Path
 			if was != is && slices.Contains(s.Members(), was) {
