@@ -33,6 +33,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -88,6 +89,7 @@ type membership struct {
 	disk           *disk.Disk
 	volumes        *volume.Node
 	ledger         *volume.Ledger
+	directories    *directories.Record
 	scratch        *scratch.Starter
 	orphans        *orphans.Orphans
 	worker         *worker.Worker

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
 	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/engine"
@@ -41,6 +42,9 @@ func (m *membership) buildExecutor() (err error) {
 		return err
 	}
 	m.taskLogs = m.newTaskLogs()
+	m.directories = directories.New(directories.Config{
+		File: s.Path(directories.File), Level: m.member.level, Logger: s.Logger,
+	})
 	m.executor, err = executor.New(executor.Config{
 		Client:         m.engine,
 		NodeID:         m.nodeID,
@@ -60,6 +64,7 @@ func (m *membership) buildExecutor() (err error) {
 		Images:         m.images,
 		Pulling:        m.images.Fetching,
 		VolumesChanged: func() { m.facts.VolumesChanged() },
+		Directories:    m.directories,
 		Admit:          m.admit,
 		Removing:       func(name string) func() { return m.ledger.Removing(name) },
 		Incomplete:     func() []string { return m.disk.Incomplete() },

@@ -52,7 +52,7 @@ type PathKind string
 
 // The kinds of a DataPath.
 const (
-	PathDirectory PathKind = "directory" // of the node: created for a bind mount, or with a service's own data
+	PathDirectory PathKind = "directory" // a path of the machine with data of a service; it may be a single file
 	PathKept      PathKind = "kept"      // an unnamed volume that the slot's next task on this node gets, too
 	PathDropped   PathKind = "dropped"   // an unnamed volume that ends with its task
 	// PathFork is a volume that a task has changed while its successor already ran with another version. No task mounts

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // FileID identifies a file under each of its paths, and in each container.
@@ -29,7 +30,7 @@ func (v *Volume) leavesOut(name string, st *unix.Stat_t) bool {
 	if !v.Machine || st.Mode&unix.S_IFMT != unix.S_IFDIR {
 		return false
 	}
-	return strings.HasPrefix(name, StagePrefix) || slices.Contains(v.Skip, FileID{uint64(st.Dev), st.Ino})
+	return strings.HasPrefix(name, filesystem.StagePrefix) || slices.Contains(v.Skip, FileID{uint64(st.Dev), st.Ino})
 }
 
 // visitRoot scans a volume, or a path of the machine.
@@ -65,7 +66,7 @@ func (s *scanner) checkSameRoot(v Volume) error {
 	}
 
 	var st unix.Statx_t
-	isEmpty, err := isEmptyDir(v.Dir)
+	isEmpty, err := filesystem.IsEmpty(v.Dir)
 	if err != nil || unix.Statx(unix.AT_FDCWD, v.Dir, 0, unix.STATX_INO|unix.STATX_BTIME, &st) != nil {
 		return nil // the scan reports what it cannot read
 	}

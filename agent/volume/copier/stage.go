@@ -3,7 +3,6 @@ package copier
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,16 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // A restore to a path of the machine writes into a stage: a hidden directory on the same file system. Its files get
 // their places by renaming, which replaces nothing. So the only files that are ever removed are those in a stage.
-
-// StagePrefix begins the name of each stage.
-const StagePrefix = ".meshswarm-restore-"
-
-// lostAndFound is in the root of a new file system, which still counts as empty.
-const lostAndFound = "lost+found"
 
 // Step is a request that concerns one path of the machine.
 type Step struct {
@@ -70,7 +64,7 @@ func (s *Step) run() (Found, error) {
 		return s.look()
 	}
 
-	if !strings.HasPrefix(filepath.Base(s.Stage), StagePrefix) {
+	if !strings.HasPrefix(filepath.Base(s.Stage), filesystem.StagePrefix) {
 		return Found{}, fmt.Errorf("%q is no stage", s.Stage)
 	}
 	if _, err := os.Lstat(s.Stage); errors.Is(err, fs.ErrNotExist) {
@@ -102,7 +96,7 @@ func (s *Step) look() (found Found, _ error) {
 	}
 	found.Type = info.Mode().Type()
 	if info.IsDir() {
-		found.Empty, err = isEmptyDir(s.Path)
+		found.Empty, err = filesystem.IsEmpty(s.Path)
 	} else {
 		found.Empty = info.Mode().IsRegular() && info.Size() == 0
 	}
@@ -112,26 +106,6 @@ func (s *Step) look() (found Found, _ error) {
 func isMissing(path string) bool {
 	_, err := os.Lstat(path)
 	return errors.Is(err, fs.ErrNotExist)
-}
-
-func isEmptyDir(path string) (bool, error) {
-	dir, err := os.Open(path)
-	if err != nil {
-		return false, err
-	}
-	defer dir.Close()
-
-	for {
-		names, err := dir.Readdirnames(1)
-		if err == io.EOF {
-			return true, nil
-		} else if err != nil {
-			return false, err
-		}
-		if names[0] != lostAndFound && !strings.HasPrefix(names[0], StagePrefix) {
-			return false, nil
-		}
-	}
 }
 
 func (s *Step) publish() error {
@@ -154,7 +128,7 @@ func (s *Step) publish() error {
 	// The directory itself stays: it may be a mount point, or in a directory that this process cannot write to.
 	for _, e := range entries {
 		err := renameNew(filepath.Join(s.Stage, e.Name()), filepath.Join(s.Path, e.Name()))
-		hasItsOwn := e.Name() == lostAndFound && errors.Is(err, fs.ErrExist)
+		hasItsOwn := e.Name() == filesystem.LostAndFound && errors.Is(err, fs.ErrExist)
 		if err != nil && !hasItsOwn {
 			return err
 		}

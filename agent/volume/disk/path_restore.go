@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/volume/copier"
 	"github.com/meshswarm/meshswarm/internal/durable"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -74,7 +75,7 @@ func (d *Disk) planStages(ctx context.Context, volumes []Volume) (fill []Volume,
 		for range levelsUp {
 			dir = filepath.Dir(dir)
 		}
-		p.Stage = filepath.Join(dir, copier.StagePrefix+rand.Text()[:12])
+		p.Stage = filepath.Join(dir, filesystem.StagePrefix+rand.Text()[:12])
 		v.path, v.stage = p.Target, p.Stage
 		fill = append(fill, v)
 		staged = append(staged, p)

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/copier"
 	"github.com/meshswarm/meshswarm/engine/shim"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 )
 
 // makeFiles creates a directory with files, which have their names as their content. A name that ends with a slash is a
@@ -180,7 +181,7 @@ func TestImportIntoDirectory(t *testing.T) {
 func TestSnapshotOfPathLeavesOutTheNode(t *testing.T) {
 	t.Parallel()
 	n, to := newTestNode(t), t.TempDir()
-	home := makeFiles(t, t.TempDir(), "a", "node/key", copier.StagePrefix+"x/b")
+	home := makeFiles(t, t.TempDir(), "a", "node/key", filesystem.StagePrefix+"x/b")
 	n.cfg.DataDir = home + "/node"
 
 	check(t, n.stage(home, to), n.Commit(t.Context(), "t"))

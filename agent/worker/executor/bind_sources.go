@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -27,7 +28,7 @@ type hiddenSource struct {
 type bindSources struct {
 	engine      *engineClient
 	helpers     *helperContainers
-	directories *directories
+	directories *directories.Record
 
 	hidden sync.Map // a hiddenSource for each path that only the engine may look at
 }
@@ -39,13 +40,9 @@ func (b *bindSources) look(ctx context.Context, path string) (state.BindSource, 
 	case errors.Is(err, fs.ErrPermission):
 		return b.lookHidden(ctx, path)
 	case err != nil:
-		return state.SourceMissing, nil
+		return b.directories.Source(path, state.SourceMissing)
 	}
-	isPlaceholder, err := b.directories.isPlaceholder(path)
-	if isPlaceholder {
-		return state.SourceDoubtful, nil
-	}
-	return state.SourcePresent, err
+	return b.directories.Source(path, state.SourcePresent)
 }
 
 // lookHidden is look for a path that the node's account may not look at.

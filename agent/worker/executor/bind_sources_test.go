@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/internal/durable"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -24,17 +25,17 @@ func TestBindSource(t *testing.T) {
 	created := []state.DataPath{
 		{Path: at("placeholder"), Unused: true}, {Path: at("filled"), Unused: true}, {Path: at("written")},
 	}
-	if err := durable.WriteJSON(e.directories.file, created); err != nil {
+	if err := durable.WriteJSON(at(directories.File), created); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]state.BindSource{
-		"users":         state.SourcePresent,
-		directoriesFile: state.SourcePresent,
-		"filled":        state.SourcePresent,
-		"written":       state.SourcePresent,
-		"placeholder":   state.SourceDoubtful,
-		"link":          state.SourceMissing,
-		"none":          state.SourceMissing,
+		"users":          state.SourcePresent,
+		directories.File: state.SourcePresent,
+		"filled":         state.SourcePresent,
+		"written":        state.SourcePresent,
+		"placeholder":    state.SourceDoubtful,
+		"link":           state.SourceMissing,
+		"none":           state.SourceMissing,
 	} {
 		if got, err := e.BindSource(t.Context(), at(name)); got != want || err != nil {
 			t.Errorf("%s is %s (%v), want %s", name, got, err, want)

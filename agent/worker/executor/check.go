@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/engine/binds"
 	"github.com/meshswarm/meshswarm/state"
@@ -23,7 +24,7 @@ type checker struct {
 	engine      *engineClient
 	images      *imageFetcher
 	helpers     *helperContainers
-	directories *directories
+	directories *directories.Record
 	versions    *volumeVersions
 }
 
@@ -46,7 +47,7 @@ func (ch *checker) check(ctx context.Context, check state.NodeCheck) (found stat
 	if found.RangeAccount != 0 {
 		found.ImageUsers = ch.imageUsers(ctx, check.Images)
 	}
-	if found.Directories, err = ch.directories.withData(); err != nil {
+	if found.Directories, err = ch.directories.Paths(); err != nil {
 		return found, err
 	}
 	if err := ch.versions.describeVolumes(ctx, check.Volumes, &found); err != nil {

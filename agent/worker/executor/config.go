@@ -5,12 +5,14 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"path/filepath"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -68,6 +70,8 @@ type Config struct {
 	BeforeRemoval func(context.Context, container.Summary) error
 	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
 	VolumesChanged func()
+	// Directories records the paths of the machine that tasks write to. The default has its file in Dir.
+	Directories *directories.Record
 	// Admit is called before a task's volumes are created, and may keep that from happening. Optional.
 	Admit func(context.Context, state.AssignedTask) error
 	// Removing is called before a volume is removed on request, and done when that has ended. Optional.
@@ -83,6 +87,10 @@ type Config struct {
 func (cfg Config) withDefaults() Config {
 	if cfg.Admit == nil {
 		cfg.Admit = func(context.Context, state.AssignedTask) error { return nil }
+	}
+	if cfg.Directories == nil {
+		file := filepath.Join(cfg.Dir, directories.File)
+		cfg.Directories = directories.New(directories.Config{File: file, Logger: cmp.Or(cfg.Logger, slog.Default())})
 	}
 	if cfg.Removing == nil {
 		cfg.Removing = func(string) func() { return func() {} }

@@ -70,7 +70,7 @@ type controller struct {
 	// stopped is set once this process has stopped the running container, and adopted once it has looked for unnamed
 	// volumes to adopt (unnamed_adopt.go).
 	stopped, adopted bool
-	// notedDirectories is set once it has recorded the directories with the task's data (directories_data.go).
+	// notedDirectories is set once it has recorded the directories with the task's data (directories.go).
 	notedDirectories bool
 	// slow is set once the starting task has failed its health checks. patience fires when it has to be judged again.
 	slow     bool
@@ -366,7 +366,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		if err := c.sandbox.attach(ctx); err != nil {
 			return err
 		}
-		c.noteDirectories()
+		c.noteDirectories(ctx)
 		_ = c.adoptUnnamed(ctx, found) // the next round tries again
 		select {
 		case <-ctx.Done():

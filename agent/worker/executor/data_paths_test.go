@@ -19,8 +19,8 @@ import (
 // ownHost keeps a node's volumes from those of other tests on the engine.
 func ownHost(c *executor.Config) { c.Hostname = state.NewID() }
 
-// Only the directories that were created for tasks are reported, once a task writes to them, and while they exist.
-func TestCreatedDirectories(t *testing.T) {
+// Directories are reported once a task writes to them, and while they exist.
+func TestWrittenDirectories(t *testing.T) {
 	t.Parallel()
 	n, dir := newNode(t, engine(t), ownHost), t.TempDir()
 	for _, step := range []struct {
@@ -28,13 +28,14 @@ func TestCreatedDirectories(t *testing.T) {
 		readOnly bool
 		want     string
 	}{
-		{"", false, "[]"}, {"/data/pg", true, "[]"}, {"/data/pg/", false, "[/data/pg]"},
+		{"", true, "[]"}, {"/data/pg", true, "[]"}, {"/data/pg/", false, "[/data/pg]"},
 		{"/data", false, "[/data/pg /data]"},
 	} {
 		e, at := n.life(t), workertest.NewTask("print", "/proc/mounts")
 		if step.readOnly {
 			at.Task.Slot = 0 // a global service creates it
 		}
+		at.ServiceLabels = map[string]string{state.LabelVolumeBackup: "true"} // nothing in /tmp is data otherwise
 		at.Spec.ContainerSpec.Mounts = []mount.Mount{{
 			Type: mount.TypeBind, Source: dir + step.source, Target: "/in", ReadOnly: step.readOnly,
 			BindOptions: &mount.BindOptions{CreateMountpoint: true},

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/internal/lag"
@@ -40,7 +41,7 @@ type Executor struct {
 	attached       attachedDirs
 	network        *sandboxNetwork
 	helpers        *helperContainers
-	directories    *directories
+	directories    *directories.Record
 	bindSources    *bindSources
 	devices        *deviceReports
 	engineVolumes  *engineVolumes
@@ -110,7 +111,7 @@ func assemble(cfg Config) *Executor {
 	}
 	e.helpers = &helperContainers{api: api, owner: e.owner, containers: e.containers, sandboxImage: e.sandboxImage}
 
-	e.directories = &directories{file: filepath.Join(cfg.Dir, directoriesFile), log: cfg.Logger}
+	e.directories = cfg.Directories
 	e.bindSources = &bindSources{engine: e.engine, helpers: e.helpers, directories: e.directories}
 	e.devices = &deviceReports{engine: e.engine, log: log}
 	e.versions = &volumeVersions{

@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -40,7 +41,7 @@ type nodeVolumes struct {
 	owner         identity
 	log           *slog.Logger
 	containers    *containers
-	directories   *directories
+	directories   *directories.Record
 	engineVolumes *engineVolumes
 	versions      *volumeVersions
 	removing      func(name string) (done func()) // Config.Removing
@@ -167,7 +168,7 @@ func isOnOwnDisk(v *volume.Volume) bool {
 
 // dataPaths implements Executor.DataPaths.
 func (nv *nodeVolumes) dataPaths(ctx context.Context) ([]state.DataPath, error) {
-	dirs, unread := nv.directories.withData()
+	dirs, unread := nv.directories.Paths()
 	inv, err := nv.versions.settledInventory(ctx)
 	if err := cmp.Or(unread, err); err != nil {
 		return nil, err

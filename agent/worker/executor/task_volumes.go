@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -24,7 +25,7 @@ type taskVolumes struct {
 	content        *contentSource
 	dirs           sandboxDirs
 	helpers        *helperContainers
-	directories    *directories
+	directories    *directories.Record
 	engineVolumes  *engineVolumes
 	nodeVolumes    *nodeVolumes
 	versions       *volumeVersions
@@ -48,14 +49,14 @@ func (tv *taskVolumes) withImage(image engineImage) taskVolumes {
 // them.
 func (tv *taskVolumes) prepare(ctx context.Context, spec *swarm.ContainerSpec) (*swarm.ContainerSpec, error) {
 	with := *spec // the sandbox is being attached meanwhile
-	if err := tv.directories.note(&tv.task.Task, spec); err != nil {
-		return nil, fmt.Errorf("record the directories of its bind mounts: %w", err)
-	}
 	if err := tv.clearDiscards(ctx); err != nil {
 		return nil, err
 	}
 	if err := tv.admit(ctx, *tv.task); err != nil {
 		return nil, err
+	}
+	if err := tv.noteDirectories(spec); err != nil {
+		return nil, fmt.Errorf("record the directories of its bind mounts: %w", err)
 	}
 	if err := tv.mountVersions(ctx, &with); err != nil {
 		return nil, err
