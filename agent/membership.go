@@ -174,6 +174,9 @@ func (m *membership) buildSession() (err error) {
 		StartError: m.builtin.startError,
 		HasSets:    func() bool { return m.volumes.HasSets() },
 		Measure: func(ctx context.Context, path string, limit int64) (int64, error) {
+			if err := m.volumes.CheckPath(ctx, path); err != nil {
+				return 0, err
+			}
 			return m.disk.Measure(ctx, path, limit)
 		},
 		MeshKey:     present,
@@ -204,7 +207,7 @@ func (m *membership) buildSession() (err error) {
 		RPC:       m.client,
 		Managers:  m.managers.all,
 		Facts:     m.facts.Get,
-		Handler:   sessionHandler{m.assignments, m.executor, m.executor, m.ledger, m.clusterVolumes},
+		Handler:   sessionHandler{m.assignments, m.executor, m.executor, m.ledger, m.volumes, m.clusterVolumes},
 		Usage:     m.assignments.Gates,
 		Renew:     m.renewer.Renew,
 		Trust:     m.session.trust,

@@ -61,6 +61,8 @@ func (m *membership) buildVolumes() {
 		Prefetch: m.executor.Prefetch,
 		Attached: m.plane.Tasks.Attached,
 		Logger:   m.settings.Logger,
+
+		Directories: m.directories,
 	}
 	if m.takeover != nil {
 		c.Leases, c.Upgraded = m.takeover.Leases, m.takeover.old != nil

@@ -44,6 +44,7 @@ func (m *membership) buildExecutor() (err error) {
 	m.taskLogs = m.newTaskLogs()
 	m.directories = directories.New(directories.Config{
 		File: s.Path(directories.File), Level: m.member.level, Logger: s.Logger,
+		IsEmpty: func(ctx context.Context, path string) (bool, error) { return m.disk.IsEmpty(ctx, path) },
 	})
 	m.executor, err = executor.New(executor.Config{
 		Client:         m.engine,

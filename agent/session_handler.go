@@ -26,6 +26,7 @@ type sessionHandler struct {
 	executor       worker.Executor
 	volumes        *executor.Executor
 	ledger         *nodevolume.Ledger
+	sets           *nodevolume.Node
 	clusterVolumes *csi.Node
 }
 
@@ -75,9 +76,12 @@ func (h sessionHandler) Volumes(
 	return out, err
 }
 
-// removeVolume removes a volume from the engine, or gives up one that has vanished.
+// removeVolume removes a volume from the engine, or gives up a volume or a path that has vanished.
 func (h sessionHandler) removeVolume(ctx context.Context, req state.VolumeRequest) error {
 	if hadVanished, err := h.ledger.GiveUp(ctx, req.Name); hadVanished || err != nil {
+		return err
+	}
+	if hadVanished, err := h.sets.GiveUpPath(ctx, req.Name); hadVanished || err != nil {
 		return err
 	}
 	return h.volumes.RemoveVolume(ctx, req.Name, req.Force)

@@ -303,6 +303,10 @@ func (s *set) runBefore(ctx context.Context, v *state.VolumeSet, u state.VolumeU
 func (s *set) capture(
 	ctx context.Context, v *state.VolumeSet, h snapshot.Header, parent string, mark func(*snapshot.Header),
 ) (snapshot.Header, error) {
+	if err := s.n.checkCapture(ctx, v); err != nil {
+		return h, err
+	}
+
 	w, err := s.repository().NewWriter(ctx, parent)
 	if err != nil {
 		return h, err

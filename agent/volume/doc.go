@@ -29,6 +29,7 @@
 //
 // The Ledger (ledger.go) covers all volumes with data, with or without a set. It keeps tasks from starting on a new,
 // empty volume in place of one that has vanished, and tells a prune what to keep (ledger_needs.go).
+// vanished_paths.go does the same for paths of the machine.
 //
 // The node reports a job's failures to the leader, so that they appear in `status` (report.go).
 //

@@ -2,7 +2,6 @@ package volume
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -62,9 +61,8 @@ func (n *Node) awaitRestore(t state.AssignedTask, a state.Assignments) error {
 	return nil
 }
 
-// Admit returns a temporary error while a task would create something empty in the place of an InPlace set's data: a
-// member that is being restored, or a path that has snapshots and has vanished. Call it before the task's container is
-// created.
+// Admit returns a temporary error while a task would find something empty in the place of its data: a member of an
+// InPlace set that is being restored, or a path that has vanished. Call it before the task's container is created.
 func (n *Node) Admit(ctx context.Context, t state.AssignedTask) error {
 	a, _ := n.assignments()
 	if err := n.awaitRestore(t, a); err != nil {
@@ -76,25 +74,12 @@ func (n *Node) Admit(ctx context.Context, t state.AssignedTask) error {
 		return nil
 	}
 
-	self := a.Nodes[n.cfg.NodeID].Hostname
-	for _, m := range t.Binds(swarm.NodeDescription{Hostname: self}) {
-		for _, s := range a.VolumeSets {
-			name, _ := s.MemberAt(m.Source)
-			if name == "" || s.Holder != n.cfg.NodeID || !s.HasSnapshots() {
-				continue
-			}
-			if _, err := n.diskOf(&s).Describe(ctx, []string{name}); errors.Is(err, disk.ErrNoVolume) {
-				return worker.Temporary(whyPathVanished(s.Paths[name], self).Err())
-			}
+	for _, m := range t.Binds(swarm.NodeDescription{Hostname: a.Nodes[n.cfg.NodeID].Hostname}) {
+		if err := n.awaitSource(ctx, m.Source); err != nil {
+			return worker.Temporary(err)
 		}
 	}
 	return nil
-}
-
-func whyPathVanished(path, node string) reason.Message {
-	return reason.Sprintf("waits for %s, which had data and has vanished from node %s: continue from a snapshot with "+
-		"`meshswarm volume restore %s`, or create it there to start empty", reason.Private(path), node,
-		reason.Private(path+"@"+node)).As(reason.VolumeVanished)
 }
 
 // leaveInPlace is the job of a former holder of an InPlace set. It keeps all its files.

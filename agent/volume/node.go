@@ -71,10 +71,12 @@ type Incoming interface {
 type Config struct {
 	NodeID string
 	// Dir has a directory for each set.
-	Dir    string
-	Disk   Disk
-	Listen func() (net.Listener, error)
-	Dial   Dial
+	Dir  string
+	Disk Disk
+	// Directories is optional.
+	Directories Directories
+	Listen      func() (net.Listener, error)
+	Dial        Dial
 	// Leader asks the leader about leases, and Report reports to it.
 	Leader Ask
 	Report func(context.Context, state.VolumeSetReport) error

@@ -36,7 +36,13 @@ func TestBackupsOutlastTheUpgrade(t *testing.T) {
 	u.Lab = lab.NewOf(t, u.released, "", 1, 1)
 	u.LoadArchive(t, lab.EngineHost(t), images.Tools)
 
-	project, media, keys := t.TempDir(), t.TempDir(), t.TempDir()
+	media, err := os.MkdirTemp("/var/tmp", "meshswarm-media-") // nothing in /tmp is data
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(media) })
+
+	project, keys := t.TempDir(), t.TempDir()
 	for name, text := range map[string]string{
 		project + "/compose.yaml": fmt.Sprintf(projectOnNode, media), project + "/data/first": "",
 		keys + "/backup.key":   "correct horse battery",
@@ -65,19 +71,16 @@ func TestBackupsOutlastTheUpgrade(t *testing.T) {
 
 	lab.Eventually(t, 3*time.Minute, "the store has all data", func() error {
 		out, err := u.Run("-H", u.Socket(1), "volume", "snapshots", "--outside", keys+"/outside.conf")
-		for _, want := range []string{project + "/data", "shop_app.1.unnamed", "plain", "each"} {
+		for _, want := range []string{project + "/data", media, "shop_app.1.unnamed", "plain", "each"} {
 			if !strings.Contains(out, want) {
 				return fmt.Errorf("it lacks %s: %s %w", want, out, lab.ErrOr(err))
 			}
 		}
-		if strings.Contains(out, media) {
-			t.Fatalf("the machine's own directory was uploaded:\n%s", out)
-		}
 		return nil
 	})
 
-	if out := u.On(t, 1, "backup", "--verify"); !strings.Contains(out, media) {
-		t.Errorf("the rehearsal does not list what is left out:\n%s", out)
+	if out := u.On(t, 1, "backup", "--verify"); strings.Contains(out, "Not in the backup") {
+		t.Errorf("the rehearsal has passed without data:\n%s", out)
 	}
 	if now := tasks(); now != before {
 		t.Errorf("the tasks were %s, and are %s", before, now)

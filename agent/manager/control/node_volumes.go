@@ -232,6 +232,9 @@ func awaitReport(ctx context.Context, store *state.Store, node, name string) {
 }
 
 func (r request) removeSwarmVolume() (any, error) {
+	if isPath, err := r.giveUpVanishedPath(); isPath || err != nil {
+		return nil, err
+	}
 	if s, err := r.setToGiveUp(); err != nil {
 		return nil, err
 	} else if s != nil {

@@ -155,7 +155,7 @@ func (f *Facts) watchPath(ctx context.Context, path string, w pathWatch) {
 		}
 
 		if found.Err != "" { // the user is told of it, and should soon see the effect of a remedy
-			wait = min(wait, time.Minute)
+			wait = firstMeasure
 		}
 		if ctxtime.Sleep(ctx, max(wait, min(measureShare*time.Since(began), 24*time.Hour))) != nil {
 			return

@@ -65,12 +65,12 @@ func (s *scanner) checkSameRoot(v Volume) error {
 		return err
 	}
 
-	var st unix.Statx_t
 	isEmpty, err := filesystem.IsEmpty(v.Dir)
-	if err != nil || unix.Statx(unix.AT_FDCWD, v.Dir, 0, unix.STATX_INO|unix.STATX_BTIME, &st) != nil {
+	identity, unknown := filesystem.Identity(v.Dir)
+	if err != nil || unknown != nil {
 		return nil // the scan reports what it cannot read
 	}
-	id := hashBlock(fmt.Append(nil, st.Ino, st.Btime.Sec, st.Btime.Nsec)) // inodes are used again
+	id := hashBlock([]byte(identity))
 
 	hadFiles := s.base.path == v.Name && s.base.signature != 0
 	switch {

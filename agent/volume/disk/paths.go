@@ -106,6 +106,16 @@ func (d *Disk) describePath(ctx context.Context, name string) (Volume, error) {
 	return v, nil
 }
 
+// IsEmpty reports whether tasks would find a path of the machine empty or missing. They may get further than the node's
+// account.
+func (d *Disk) IsEmpty(ctx context.Context, path string) (bool, error) {
+	found, err := d.step(ctx, copier.Step{Do: copier.Look, Path: resolve(path)})
+	if err != nil {
+		return false, reason.Errorf("look at %s: %w", reason.Private(path), err)
+	}
+	return found.Empty || found.Missing > 0, nil
+}
+
 func (v Volume) isFile() bool { return v.Labels[snapshot.LabelFile] == "true" }
 
 // locatePath returns where a copier finds a path, and the mount for that. Only a stage can be written to.

@@ -1,10 +1,12 @@
 // Package directories records the paths of a node's machine in which tasks keep data. The node reports them, and so
-// ties the tasks to itself: another node may have the same path, but with other files or none.
+// ties the tasks to itself: another node may have the same path, but with other files or none. It also notices a
+// path that has vanished, as when its disk is not mounted (vanished.go).
 //
 // state.DataOf says which paths are data. This package only reads the machine, through Config.Look.
 package directories
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -35,6 +37,9 @@ type Config struct {
 	File string
 	// Look returns what is at a path. The default is the function Look.
 	Look func(path string) Found
+	// IsEmpty reports whether a path that is Closed is empty or missing for tasks. It is called only if another
+	// directory has taken the place of one with files. The default takes it for empty.
+	IsEmpty func(ctx context.Context, path string) (bool, error)
 	// Level returns the swarm's level. The default is this program's.
 	Level  func() int
 	Logger *slog.Logger
@@ -54,6 +59,9 @@ type entry struct {
 	state.DataPath
 	// Adopted is set if the path had files before a task mounted it.
 	Adopted bool `json:"Adopted,omitempty"`
+	// ID and Above are those of Found, while the path has files. They stay if it vanishes.
+	ID    string   `json:"ID,omitempty"`
+	Above []string `json:"Above,omitempty"`
 }
 
 func (e entry) hasWriter() bool { return e.Service != "" || !e.Unused }
@@ -75,6 +83,9 @@ func (e entry) isNew() bool { return time.Since(time.Unix(e.Created, 0)).Abs() <
 func New(cfg Config) *Record {
 	if cfg.Look == nil {
 		cfg.Look = Look
+	}
+	if cfg.IsEmpty == nil {
+		cfg.IsEmpty = func(context.Context, string) (bool, error) { return true, nil }
 	}
 	if cfg.Level == nil {
 		cfg.Level = func() int { return state.Level }
@@ -156,13 +167,18 @@ func (r *Record) mayTie(e entry) bool {
 
 // renewed returns an entry after a look at its path.
 func (r *Record) renewed(e entry, found Found) entry {
+	if e.isReplaced(found) {
+		return e
+	}
+
 	if found.mayHaveFiles() && r.mayTie(e) {
 		e.Unused = false
 	}
-	return e
+	return e.identified(found)
 }
 
-// Paths looks at the recorded paths again, and returns those that tie their tasks. Call it regularly.
+// Paths looks at the recorded paths again, and returns those that tie their tasks. A path that has vanished still
+// does, or its task would start empty on another node. Call it regularly.
 func (r *Record) Paths() (paths []state.DataPath, _ error) {
 	all, err := r.read()
 	if err != nil {
@@ -179,8 +195,7 @@ func (r *Record) Paths() (paths []state.DataPath, _ error) {
 		looks[e.Path] = found
 
 		e = r.renewed(e, found)
-		ties := !e.Unused || (e.isNew() && r.mayTie(e))
-		if ties && found.Content != Missing && !found.OnNetwork {
+		if r.ties(e, found) {
 			e.Unused = false
 			paths = append(paths, e.DataPath)
 		}
@@ -188,6 +203,19 @@ func (r *Record) Paths() (paths []state.DataPath, _ error) {
 
 	r.renew(looks)
 	return paths, nil
+}
+
+// ties reports whether a renewed entry ties its writer to this node.
+func (r *Record) ties(e entry, found Found) bool {
+	switch {
+	case found.OnNetwork:
+		return false
+	case e.isReplaced(found):
+		return r.mayTie(e)
+	case found.Content == Missing:
+		return false
+	}
+	return !e.Unused || (e.isNew() && r.mayTie(e))
 }
 
 // renew stores what looks at paths have found. If that fails, the next look tries again.
@@ -206,7 +234,8 @@ func (r *Record) renew(looks map[string]Found) {
 }
 
 // Source returns the node's answer for the source of a bind mount, given whether the path is present or missing. A
-// directory that was created for a task, and has stayed empty and unused, is no reason to choose the node.
+// directory that was created for a task, and has stayed empty and unused, is no reason to choose the node. A path
+// that has vanished is, because its tasks wait for it there.
 func (r *Record) Source(at string, seen state.BindSource) (state.BindSource, error) {
 	all, err := r.read()
 	i := index(all, at)
@@ -214,8 +243,11 @@ func (r *Record) Source(at string, seen state.BindSource) (state.BindSource, err
 		return seen, err
 	}
 
-	if !all[i].hasWriter() && r.cfg.Look(at).Content == Empty {
+	switch e := all[i]; {
+	case !e.hasWriter() && r.cfg.Look(at).Content == Empty:
 		return state.SourceDoubtful, nil
+	case seen == state.SourceMissing && e.isReplaced(r.cfg.Look(at)):
+		return state.SourcePresent, nil
 	}
 	return seen, nil
 }

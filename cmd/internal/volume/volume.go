@@ -271,8 +271,8 @@ func removeCommand(p *command.Program) *cli.Command {
 		ArgsUsage: "VOLUME [VOLUME...]",
 		Description: "A volume cannot be removed while a container uses it. --force deletes the data of a service " +
 			"that has no task there now, and also the containers of its ended tasks, with their logs.\n" +
-			"With VOLUME@NODE or PATH@NODE, --force gives up a lost node's own data. It never deletes a path of a " +
-			"machine.",
+			"With VOLUME@NODE or PATH@NODE, --force gives up a lost node's own data, or a path that has vanished. " +
+			"It never deletes a path of a machine.",
 		Flags: []cli.Flag{
 			flags.Bool(&force, "force,f", "Also remove the data of a service that exists, and snapshots"),
 			flags.String(&on, "node", "Node to remove it from, if several have a volume of this name"),
