@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
@@ -159,6 +160,47 @@ func BenchmarkService(b *testing.B) {
 				w.close()
 			}
 		})
+	}
+}
+
+// BenchmarkVolumes is BenchmarkService for replicas with a volume, until their nodes have reported it.
+func BenchmarkVolumes(b *testing.B) {
+	for _, c := range []struct {
+		name, volume, placement string
+		nodes, replicas         int
+	}{
+		{"each-node", "data", "", 1000, 5000},
+		{"each-slot", "data-{{.Task.Slot}}", state.VolumesShared, 1000, 5000},
+		{"shared", "data", state.VolumesShared, 100, 300},
+	} {
+		spec := webSpec(uint64(c.replicas), "app:1")
+		spec.Labels = map[string]string{state.LabelVolumePlacement: c.placement}
+		spec.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: c.volume, Target: "/d"}}
+
+		b.Run(c.name, func(b *testing.B) {
+			b.ReportAllocs()
+			for range b.N {
+				b.StopTimer()
+				w := benchWorld(b, c.nodes)
+				w.settle()
+				b.StartTimer()
+				w.create("web", spec)
+				w.settle()
+				w.startAll()
+				w.settle()
+				w.close()
+			}
+		})
+	}
+}
+
+// startAll lets all tasks run, without a pass of the leader in between.
+func (w *world) startAll() {
+	for _, t := range w.store.View().Tasks() {
+		w.useVolumes(t)
+		next := t.Clone()
+		next.Status.State, next.RunningAt = swarm.TaskStateRunning, w.clock.Now()
+		w.apply(state.Op{Action: state.Update, Object: next, Expected: next.Modified})
 	}
 }
 

@@ -115,7 +115,7 @@ func (dr *dataRoom) comingSharers(r *revisionInfo) []locality.Sharer {
 	}
 	planned, revisions := boardOfSpecs(specs)
 	for n := range b.allNodes { // they decide which services are kept apart
-		planned.data.SetNode(n.ID, n)
+		planned.set(n)
 	}
 	return slices.DeleteFunc(planned.data.Sharers(revisions[0].data), func(o locality.Sharer) bool {
 		_, isComing := coming[planned.services[o.Spec.ServiceID].service.Spec.Name]

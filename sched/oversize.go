@@ -56,7 +56,7 @@ func (b batch) isOneUnit() bool {
 }
 
 // separateNodes makes a unit of each change, if the batch has several nodes and nothing else, and reports whether it
-// did. Their records of data are better stored one by one than never.
+// did. Their claims are better stored one by one than never.
 func (b batch) separateNodes() bool {
 	isOther := func(e draftEntry) bool { return e.any.Kind() != state.KindNode }
 	if len(b.entries) < 2 || slices.ContainsFunc(b.entries, isOther) {

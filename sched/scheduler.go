@@ -40,7 +40,7 @@ func (s *scheduler) run() {
 	if len(s.waits.Take(b.now)) > 0 {
 		b.toPlace.retryAll = true
 	}
-	s.recordData()
+	s.writeClaims()
 	todo := b.toPlace.newTasks
 	if b.toPlace.retryAll {
 		todo = b.toPlace.tasks
@@ -63,6 +63,7 @@ func (s *scheduler) run() {
 		s.place(g)
 	}
 	s.classes, s.refusals, s.tables = nil, nil, nil
+	s.writeClaims()
 }
 
 // groupByRevision returns the tasks that still wait for a node, in groups by revision.

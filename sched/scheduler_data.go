@@ -11,8 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// recordData drafts the changes of the records of where data lives.
-func (s *scheduler) recordData() {
+// writeClaims drafts the claims that have to change. They are stored before the tasks of the same pass, or with them.
+func (s *scheduler) writeClaims() {
 	nodes := s.b.data.Changes()
 	if len(nodes) > 0 {
 		s.draft.together()
@@ -47,7 +47,7 @@ func (s *scheduler) placeEach(r *revisionInfo, tasks []queued, place func(*revis
 		if !place(r, q.task) {
 			others = append(others, q)
 		} else if s.b.data.Shares(r.data) {
-			s.recordData() // the next replica reads the record
+			s.writeClaims() // the next replica goes to them
 		}
 	}
 	return others

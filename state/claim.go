@@ -2,7 +2,9 @@ package state
 
 import (
 	"cmp"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 )
@@ -41,6 +43,89 @@ type NodeClaim struct {
 	Node *Node
 }
 
+// TaskClaims returns what a task of a service claims on a node, if it has the container c: its named volumes, its
+// directories with data, and the kept volumes that the node has reported.
+func TaskClaims(t *Task, s *Service, c *swarm.ContainerSpec, n *Node) (claims []Claim) {
+	spec := s.Spec
+	spec.TaskTemplate.ContainerSpec = c
+
+	slot := t.Slot
+	if s.Mode().PerNode() {
+		slot = 0
+	}
+	add := func(slot int, kind PathKind, name string) {
+		if name != "" {
+			claims = append(claims, Claim{Service: spec.Name, Slot: slot, Kind: kind, Name: name})
+		}
+	}
+
+	for _, source := range LocalVolumes(c) {
+		name := lastingName(source, t, s, n)
+		switch {
+		case name != source:
+			add(slot, "", name)
+		case SharesVolumes(&spec):
+			add(0, "", name)
+		case slot > 1 && RunsOnce(s): // its only task may get another slot, as when the service is created again
+			add(0, "", name)
+			add(slot, "", name)
+		default:
+			add(slot, "", name)
+		}
+	}
+
+	for _, source := range ownDirectories(&spec, t, s, n) {
+		add(slot, PathDirectory, source)
+	}
+
+	for _, p := range n.Paths {
+		if p.Slot == t.Slot && p.KeptFor(&spec) && t.GetsKept() {
+			add(slot, PathKept, p.Path)
+		}
+	}
+
+	return claims
+}
+
+// ownDirectories returns the sources of a task's bind mounts that are data on its node's own disk.
+func ownDirectories(spec *swarm.ServiceSpec, t *Task, s *Service, n *Node) (found []string) {
+	binds := Binds(spec.TaskTemplate.ContainerSpec)
+	if len(binds) == 0 || spec.Labels[LabelSharedBinds] == "true" {
+		return nil
+	}
+
+	data := DataOf(spec, nil)
+	for _, m := range binds {
+		source := lastingName(m.Source, t, s, n)
+		isData := slices.ContainsFunc(data, func(d Data) bool { return d.Path == m.Source && d.Kind != DataShared })
+		isReported := slices.ContainsFunc(n.Paths,
+			func(p DataPath) bool { return p.Kind == PathDirectory && p.Path == source })
+		if source != "" && (isData || isReported) {
+			found = append(found, path.Clean(source))
+		}
+	}
+	return found
+}
+
+// lastingName fills in the templates in the source of a task's mount on a node. It returns "" if no later task gets the
+// same source, or if the template is broken, so that the task is rejected.
+func lastingName(source string, t *Task, s *Service, n *Node) string {
+	switch {
+	case !strings.Contains(source, "{{"):
+		return source
+	case strings.Contains(source, ".Task.ID"), strings.Contains(source, ".Task.Name"):
+		return ""
+	}
+
+	there := *t
+	there.NodeID = n.ID
+	name, err := NewPlaceholders(&there, s.Spec.Labels, n.Description.Hostname, n.Description.Platform).Expand(source)
+	if err != nil {
+		return ""
+	}
+	return name
+}
+
 // SharesVolumes reports whether all replicas of a service use one volume for each name, together with the other
 // services that mount it. That is not so if the spec asks for tasks on several nodes, or gives up its volumes.
 func SharesVolumes(spec *swarm.ServiceSpec) bool {
@@ -54,9 +139,12 @@ func SharesVolumes(spec *swarm.ServiceSpec) bool {
 	return waits
 }
 
+// GetsKept reports whether a task mounts the kept volumes of its slot. Hooks and one-off commands get their own.
+func (t *Task) GetsKept() bool { return !t.Hook || t.Files }
+
 // MovesWith reports whether a set has the kept unnamed volumes of a task's slot.
 func (s *VolumeSet) MovesWith(t *Task) bool {
-	if !s.Unnamed || len(s.Volumes) == 0 || (t.Hook && !t.Files) {
+	if !s.Unnamed || len(s.Volumes) == 0 || !t.GetsKept() {
 		return false
 	}
 	return slices.ContainsFunc(s.Users, func(u VolumeUser) bool {

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 )
 
@@ -133,10 +132,21 @@ func (inv *Inventory) Lost() (all []Holding) {
 	return all
 }
 
-// Claims returns all claims of the service with this name, by slot.
+// Claims returns all claims of the service with this name.
 func (inv *Inventory) Claims(service string) (all []NodeClaim) {
-	for _, slot := range slices.Sorted(maps.Keys(inv.byClaimant[service])) {
-		all = append(all, inv.SlotClaims(service, slot)...)
+	var ids []string
+	for _, ofSlot := range inv.byClaimant[service] {
+		ids = append(ids, ofSlot...)
+	}
+	slices.Sort(ids)
+
+	for _, id := range slices.Compact(ids) {
+		n := inv.nodes[id]
+		for _, c := range n.Claims {
+			if c.Service == service {
+				all = append(all, NodeClaim{c, n})
+			}
+		}
 	}
 	return all
 }

@@ -84,7 +84,7 @@ func TestInventory(t *testing.T) {
 		{"created for a slot", inv.CreatedFor("db", 1), []string{data, kept}},
 		{"lost", inv.Lost(), []string{"lost /mnt, db.1"}},
 		{"claimed by a slot", claimed(inv.SlotClaims("db", 1)), []string{kept}},
-		{"claimed by a service", claimed(inv.Claims("web")), []string{seeded, data, directory}},
+		{"claimed by a service", claimed(inv.Claims("web")), []string{data, directory, seeded}},
 	} {
 		if d := cmp.Diff(c.want, describeHoldings(inv, c.got)); d != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, d)

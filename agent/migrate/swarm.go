@@ -15,7 +15,7 @@ import (
 )
 
 // swarmSteps return an update for each object that has an old form.
-var swarmSteps = []func(state.View) []state.Op{raiseLevel, finishDeploys, recordProjectBinds}
+var swarmSteps = []func(state.View) []state.Op{raiseLevel, finishDeploys, recordProjectBinds, writeClaims}
 
 // Swarm converts the objects in the leader's store. Each gets a batch of its own, so that one which cannot be written
 // does not hold back the others. The error names those objects, and the next call tries them again.

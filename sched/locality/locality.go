@@ -42,8 +42,9 @@ type Map struct {
 
 	servicesByVolume map[string]set // services that mount a volume of this name
 	nodesWithPaths   set
-	recorded         map[owner]set // nodes with records of a slot
-	stale            set           // nodes whose records may be out of date
+
+	inventory *state.Inventory
+	due       dueClaims
 }
 
 type set = map[string]struct{}
@@ -61,7 +62,8 @@ func New(tasks Tasks, rules Rules, v state.View) *Map {
 		tasks: tasks, rules: rules, view: v, sets: v.VolumeSets(), cluster: &state.Cluster{},
 		nodes: map[string]*state.Node{}, services: map[string]*state.Service{}, specs: map[string]map[uint64]*Spec{},
 		nodesByOwner: map[owner]set{}, nodesByVolume: map[string]set{}, servicesByVolume: map[string]set{},
-		recorded: map[owner]set{}, shared: set{}, duplicateVolumes: set{}, nodesWithPaths: set{}, stale: set{},
+		shared: set{}, duplicateVolumes: set{}, nodesWithPaths: set{},
+		inventory: state.NewInventory(v), due: newDueClaims(),
 	}
 }
 
@@ -69,12 +71,17 @@ func New(tasks Tasks, rules Rules, v state.View) *Map {
 func (m *Map) SetView(v state.View, setsChanged bool) {
 	m.view = v
 	if setsChanged {
+		m.setsChanged(v.VolumeSets())
 		m.sets = v.VolumeSets()
+		m.inventory.SetVolumeSets(m.sets)
 	}
 }
 
 // SetCluster records the next version of the cluster.
-func (m *Map) SetCluster(c *state.Cluster) { m.cluster = c }
+func (m *Map) SetCluster(c *state.Cluster) {
+	m.cluster = c
+	m.inventory.SetCluster(c)
+}
 
 // SetNode records the next version of a node, or nil for one that was removed.
 func (m *Map) SetNode(id string, n *state.Node) {
@@ -86,19 +93,12 @@ func (m *Map) SetNode(id string, n *state.Node) {
 	if !slices.EqualFunc(old.Volumes, next.Volumes, state.Volume.Equal) {
 		m.indexVolumes(id, old.Volumes, next.Volumes)
 	}
-	for _, r := range old.Claims {
-		removeFrom(m.recorded, owner{r.Service, r.Slot}, id)
-	}
-	for _, r := range next.Claims {
-		addTo(m.recorded, owner{r.Service, r.Slot}, id)
-	}
+	m.inventory.SetNode(id, n)
 	delete(m.nodesWithPaths, id)
 	if len(next.Paths) > 0 {
 		m.nodesWithPaths[id] = struct{}{}
 	}
-	if len(next.Volumes)+len(next.Paths)+len(next.Claims)+len(old.Claims) > 0 {
-		m.stale[id] = struct{}{}
-	}
+	m.nodeChanged(id, old, next)
 }
 
 func (m *Map) indexVolumes(node string, old, next []state.Volume) {
@@ -136,9 +136,7 @@ func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
 	if s != nil && !s.PendingDelete && state.SharesVolumes(&s.Spec) {
 		m.shared[id] = struct{}{}
 	}
-	if changed := cmp.Or(s, old); changed != nil {
-		m.serviceChanged(changed)
-	}
+	m.serviceChanged(old, s)
 	differs := func(label string) bool { return old.Spec.Labels[label] != s.Spec.Labels[label] }
 	if old != nil && s != nil && slices.ContainsFunc(dataLabels, differs) {
 		return true

@@ -58,14 +58,11 @@ func (m *Map) usesPath(n *state.Node, r *Spec, t *state.Task, p state.DataPath) 
 		return false
 	}
 	if p.Kind != state.PathDirectory {
-		return p.KeptFor(&s.Spec) && p.Slot == t.Slot && getsKept(t)
+		return p.KeptFor(&s.Spec) && p.Slot == t.Slot && t.GetsKept()
 	}
 	mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, n, t) == p.Path }
 	return state.TiedByDirectories(s) && slices.ContainsFunc(r.binds, mounts)
 }
-
-// getsKept reports whether a task mounts the kept volumes of its slot. Hooks and one-off commands get their own.
-func getsKept(t *state.Task) bool { return !t.Hook || t.Files }
 
 // tieOf infers where a task's paths are if they have no record; it is zero if the task is free.
 func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
@@ -75,7 +72,7 @@ func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
 		if last.ID == t.ID || !state.TouchedDisk(last) {
 			continue
 		}
-		if p, found := m.pathOn(n, r, t); found && (!last.Hook || p.Kind == state.PathDirectory) {
+		if p, found := m.pathOn(n, r, t); found && (last.GetsKept() || p.Kind == state.PathDirectory) {
 			return m.tieTo(n, t, p)
 		}
 		known := n != nil && rev != nil

@@ -29,7 +29,7 @@ func (m *Map) holdsBack(n *state.Node, t *state.Task, p state.DataPath) bool {
 // the slot has got a newer one since.
 func (m *Map) lostKept(r *Spec, t *state.Task) pathTie {
 	s := m.services[t.ServiceID]
-	if _, limited := state.WaitForUnnamed(&s.Spec); limited || !state.KeepsUnnamed(s.Spec.Labels) || !getsKept(t) {
+	if _, limited := state.WaitForUnnamed(&s.Spec); limited || !state.KeepsUnnamed(s.Spec.Labels) || !t.GetsKept() {
 		return pathTie{}
 	}
 
@@ -200,14 +200,18 @@ func (m *Map) vanishedFrom(s *state.VolumeSet, t *state.Task) string {
 // task's kept volumes. Some programs write their data only when they stop.
 func (m *Map) awaitsExamination(t *state.Task) Tie {
 	s, r := m.services[t.ServiceID], m.spec(t)
-	if s == nil || r == nil || !getsKept(t) {
+	if s == nil || r == nil || !t.GetsKept() {
 		return Tie{}
 	}
 
-	for _, id := range sorted(m.recorded[owner{t.ServiceName, t.Slot}]) {
-		n := m.nodes[id]
+	for _, c := range m.inventory.SlotClaims(t.ServiceName, t.Slot) {
+		if c.Kind != state.PathKept || t.Slot == 0 || !m.waits(s.ID) {
+			continue
+		}
+
+		n := c.Node
 		set, _ := m.NamedSetOf(r, t)
-		heldElsewhere := set != nil && set.Holder != id
+		heldElsewhere := set != nil && set.Holder != n.ID
 		leaves := heldElsewhere || n.Spec.Availability == swarm.NodeAvailabilityDrain || m.stopsWithNode(n, t)
 		if !leaves || n.Status.State != swarm.NodeStateReady {
 			continue

@@ -9,6 +9,7 @@ var table = []*Feature{
 	AllPaths,
 	FixedAddresses,
 	GuardedPorts,
+	LastingClaims,
 }
 
 // AllPaths makes every path of the machine that tasks write to their data. The last release would upload such a path
@@ -21,6 +22,10 @@ var FixedAddresses = &Feature{Since: 8, name: "a fixed address"}
 // GuardedPorts has two parts: a service remembers its guarded ports, and publishing one needs an address. The label of
 // such a port may then name all addresses.
 var GuardedPorts = &Feature{Since: 8, name: "the explicit address 0.0.0.0", instead: "leave it out"}
+
+// LastingClaims is reached once no leader can come that forgets claims with the history of tasks. Until then, each new
+// leader writes the missing ones.
+var LastingClaims = &Feature{Since: 8, name: "a claim that outlasts its tasks"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}
