@@ -24,7 +24,7 @@ func (p *Planner) planInPlace(sets []*state.VolumeSet) {
 	}
 
 	handed := p.handToOrdinarySets()
-	p.plan.Tasks = p.plan.Tasks || p.followsTasks(sets)
+	p.plan.Tasks = p.plan.Tasks || len(sets) > 0 // a user may go on elsewhere
 
 	byHolder := map[string][]*state.VolumeSet{}
 	for _, old := range sets {
@@ -50,16 +50,6 @@ func (p *Planner) planInPlace(sets []*state.VolumeSet) {
 		p.stepInPlace(s)
 		p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 	}
-}
-
-// followsTasks reports whether a task that starts may change the sets in place.
-func (p *Planner) followsTasks(sets []*state.VolumeSet) bool {
-	hasPath := func(d state.Data) bool { return d.Path != "" && d.IsOwn() }
-	mayNeedSet := func(s *state.Service) bool {
-		data := state.DataOf(&s.Spec, nil)
-		return slices.ContainsFunc(data, hasPath) || (len(data) > 0 && state.Spreads(s, ""))
-	}
-	return len(sets) > 0 || slices.ContainsFunc(p.View.Services(), mayNeedSet)
 }
 
 // isSettled reports whether a node's reports tell what it has. After a restore, they lag behind its sets.

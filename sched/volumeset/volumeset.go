@@ -81,14 +81,10 @@ func (p *Planner) Plan() Plan {
 	hasSet := func(volume string) bool { return p.View.VolumeSetOf(volume) != nil }
 	for _, name := range slices.Sorted(maps.Keys(p.mounters)) {
 		for _, r := range p.mounters[name] {
-			if !asks(r.Service) || taken[name] || slices.ContainsFunc(r.Volumes, hasSet) {
-				continue
+			isFree := !taken[name] && !slices.ContainsFunc(r.Volumes, hasSet)
+			if isFree && replicaAsks(r) && hasAll(r.Node, r.Volumes) {
+				p.create(p.newSet(r.Node, name, taken), taken)
 			}
-			if !hasAll(r.Node, r.Volumes) {
-				p.plan.Tasks = true
-				continue
-			}
-			p.create(p.newSet(r.Node, name, taken), taken)
 		}
 	}
 	p.planBackups(taken)
