@@ -148,12 +148,15 @@ func (s stackVolumes) onlyUsed(v state.View, listed []api.StackVolume) (all []ap
 	for _, service := range servicesOf(v, s.stack) {
 		mounted = append(mounted, state.LocalVolumes(service.Spec.TaskTemplate.ContainerSpec)...)
 	}
-	for _, n := range v.Nodes() {
-		for _, x := range n.Volumes {
-			isListed := func(l api.StackVolume) bool { return l.Name == x.Name && l.NodeID == n.ID }
-			if x.Stack != s.stack && slices.Contains(mounted, x.Name) && !slices.ContainsFunc(listed, isListed) {
+	slices.Sort(mounted)
+
+	inventory := state.NewInventory(v)
+	for _, name := range slices.Compact(mounted) {
+		for _, h := range inventory.Named(name) {
+			isListed := func(l api.StackVolume) bool { return l.Name == name && l.NodeID == h.Node.ID }
+			if h.Volume != nil && h.Volume.Stack != s.stack && !slices.ContainsFunc(listed, isListed) {
 				all = append(all,
-					api.StackVolume{Name: x.Name, NodeID: n.ID, Node: n.Name(), Stays: state.NotCreatedByStack})
+					api.StackVolume{Name: name, NodeID: h.Node.ID, Node: h.Node.Name(), Stays: state.NotCreatedByStack})
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
@@ -10,11 +11,13 @@ import (
 
 // StopFirst returns api.Stats.StopFirst.
 func StopFirst(v state.View) (serviceIDs []string) {
+	usage := state.NewUsage(v)
 	for _, s := range v.Services() {
 		if s.Spec.Labels[state.LabelUpdateOrder] != state.OrderAuto { // nodes look for volumes only then
 			continue
 		}
-		if slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return mayHaveData(v, s, t) }) {
+		hasData := func(t *state.Task) bool { return mayHaveData(usage, s, t, v.Node(t.NodeID)) }
+		if slices.ContainsFunc(v.TasksByService(s.ID), hasData) {
 			serviceIDs = append(serviceIDs, s.ID)
 		}
 	}
@@ -22,8 +25,7 @@ func StopFirst(v state.View) (serviceIDs []string) {
 }
 
 // mayHaveData reports whether a task is a running replica with a volume that has data, or may get some when it stops.
-func mayHaveData(v state.View, s *state.Service, t *state.Task) bool {
-	n := v.Node(t.NodeID)
+func mayHaveData(usage *state.Usage, s *state.Service, t *state.Task, n *state.Node) bool {
 	if t.Hook || !t.ShouldRun() || t.Status.State != swarm.TaskStateRunning || n == nil {
 		return false
 	}
@@ -31,13 +33,7 @@ func mayHaveData(v state.View, s *state.Service, t *state.Task) bool {
 		return true
 	}
 	// That was observed at its start. It may have changed a volume since.
-	changedUnnamed := slices.ContainsFunc(n.Paths, func(p state.DataPath) bool {
-		return p.KeptFor(&s.Spec) && p.Slot == t.Slot && !p.Unused
-	})
-	for _, m := range state.WritableMounts(&s.Spec.TaskTemplate) {
-		if volume := n.Volume(m.Source); state.IsSeeded(m) && volume != nil && !volume.Unchanged {
-			return true
-		}
-	}
-	return changedUnnamed
+	isChanged := func(m mount.Mount) bool { return state.IsSeeded(m) && usage.Find(n.ID, m.Source).IsWritten() }
+	return slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), isChanged) ||
+		keepsFiles(usage.ReplicaOn(s, t.Slot, n))
 }

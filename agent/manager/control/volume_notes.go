@@ -89,7 +89,13 @@ func keepsLess(now, was string) bool {
 // volumeNotes returns the warnings about the volumes of one spec, given the nodes that have them now.
 func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 	notes := copyNotes(v, s)
-	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
+	named := state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)
+	if len(named) == 0 {
+		return notes
+	}
+
+	inventory := state.NewInventory(v)
+	for _, name := range named {
 		if set := v.VolumeSetOf(name); set != nil && !set.BackupOnly {
 			if !state.RunsOnce(s) && !state.SharesVolumes(&s.Spec) {
 				notes = append(notes, fmt.Sprintf("volume %s has copies, so tasks of service %s start only on the "+
@@ -99,11 +105,10 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 		}
 		var on []string
 		byHand := true
-		for _, n := range v.Nodes() {
-			if x := n.Volume(name); x != nil && !x.Unchanged {
-				on = append(on, n.Name())
-				byHand = byHand && x.Service == "" && x.Slot != state.Unclaimed
-			}
+		for _, n := range inventory.NodesWithData(name) {
+			x := n.Volume(name)
+			on = append(on, n.Name())
+			byHand = byHand && x.Service == "" && x.Slot != state.Unclaimed
 		}
 		slices.Sort(on)
 		where := strings.Join(on[:min(len(on), 5)], ", ")
