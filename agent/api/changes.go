@@ -23,6 +23,8 @@ type DryRunRequest struct {
 	Restores bool              `json:"Restores,omitempty"`
 	// Listed names the services of the deploy, also the unchanged ones, if the client asks for LostPorts.
 	Listed []string `json:"Listed,omitempty"`
+	// ShareData is as in DeployRequest.
+	ShareData bool `json:"ShareData,omitempty"`
 }
 
 // Change is one request to the API.

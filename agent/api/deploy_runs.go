@@ -45,6 +45,8 @@ type DeployRequest struct {
 	Partial bool `json:"Partial,omitempty"`
 	// ClosesPorts is set if the user accepts LostPorts.
 	ClosesPorts bool `json:"ClosesPorts,omitempty"`
+	// ShareData is set if the user confirms that the stack may begin to write to the data of other stacks.
+	ShareData bool `json:"ShareData,omitempty"`
 }
 
 // Deploy returns the request as a deploy in the queue of a stack.

@@ -99,14 +99,6 @@ func HasCopies(s *swarm.ServiceSpec) bool {
 	return err == nil && policy.Active()
 }
 
-// SharesData reports whether two services write to the same volume or directory.
-func SharesData(a, b *swarm.ServiceSpec) bool {
-	theirs := state.WritableMounts(&b.TaskTemplate)
-	return slices.ContainsFunc(state.WritableMounts(&a.TaskTemplate), func(m mount.Mount) bool {
-		return slices.ContainsFunc(theirs, func(o mount.Mount) bool { return o.Source == m.Source })
-	})
-}
-
 // HasOutgrown reports whether both the image and a volume of a database server were replaced between the specs old and
 // now, as in a major upgrade. The old image may be unable to read the new volume.
 func HasOutgrown(now, old *swarm.ServiceSpec) bool {

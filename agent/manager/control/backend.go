@@ -54,7 +54,7 @@ type Backend struct {
 	// sparesPorts is set in the copy that updates a service which uses a port of its machine (machine_ports_lost.go).
 	sparesPorts bool
 	// guardChange is the kind of change that the copy makes. isPartOfDeploy is set if its changes are not checked one
-	// by one for lost guards, because their deploy is checked as a whole (site_guards.go).
+	// by one for lost guards and second writers, because their deploy is checked as a whole.
 	guardChange    siteguard.Change
 	isPartOfDeploy bool
 	// isOtherClient is set in the copy that serves a client without egress.UserAgentToken (service_protection.go).
@@ -130,6 +130,7 @@ func (b *Backend) transaction(decide decision) error {
 		if ops, err = b.followGuards(v, ops); err != nil {
 			return state.Batch{}, err
 		}
+		ops = serializeWriters(v, ops)
 		return state.Batch{Ops: ops, Time: b.Now()}, checkSizes(v, ops)
 	})
 	if failed, ok := err.(*state.ProposalError); ok {

@@ -109,6 +109,9 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 		if err := b.checkDeployGuards(planned); err != nil {
 			return nil, err
 		}
+		if err := b.checkWriters(v, req.ShareData, specsOf(req.Services)...); err != nil {
+			return nil, err
+		}
 		for _, text := range kept {
 			deploy.Say(d, state.DeployMessage{Text: text, Note: true})
 			deploy.Say(planned, state.DeployMessage{Text: text, Note: true})

@@ -23,7 +23,8 @@ func (b *Backend) DryRun(req api.DryRunRequest) (api.DryRunResponse, error) {
 		return answer, err
 	}
 	trial, branch := *b, cluster.Store().Branch()
-	before := b.visible(branch.View())
+	whole := branch.View()
+	before := b.visible(whole)
 	trial.Node = trialNode{b.Node, &trialCluster{cluster, branch}}
 	if req.Stack != "" {
 		trial.isPartOfDeploy = true
@@ -33,7 +34,11 @@ func (b *Backend) DryRun(req api.DryRunRequest) (api.DryRunResponse, error) {
 		if req.Stack != "" && !catchUp(b.visible(branch.View()), req.Stack, &c) {
 			continue
 		}
-		if err := trial.dryRun(c); err != nil {
+		err := trial.dryRun(c)
+		if err == nil { // a deployer must not find out who uses a path that it may not mount
+			err = b.dryRunWriters(whole, req, c)
+		}
+		if err != nil {
 			answer.Refused = append(answer.Refused, api.NewRefusal(i, err))
 		}
 	}

@@ -86,7 +86,11 @@ func (b *Backend) UpdateService(
 		if err := checkDataStays(v, s, old, rollback); err != nil {
 			return nil, err
 		}
-		changeWarnings = slices.Concat(kept, closed, b.updateWarnings(v, s, old))
+		shared, err := b.writerWarnings(v, &s.Spec)
+		if err != nil {
+			return nil, err
+		}
+		changeWarnings = slices.Concat(kept, closed, b.updateWarnings(v, s, old), shared)
 		stackWarnings := b.followStack(v, s, old)
 		changeWarnings = append(changeWarnings, stackWarnings...)
 		s.KeepPorts(old, revisionsOf(v, old))

@@ -101,12 +101,16 @@ func (b *Backend) CreateService(
 		if err := b.checkService(v, s, nil); err != nil {
 			return nil, err
 		}
+		shared, err := b.writerWarnings(v, &s.Spec)
+		if err != nil {
+			return nil, err
+		}
 		s.Machine = b.newMachineRule(s)
 		b.planHooks(s, nil, false)
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
 			addressWarnings(v, s, nil), optionWarnings(v, s), confinementWarnings(s), confinedEgressWarning(s),
-			b.deployerWarnings(v, s))
+			b.deployerWarnings(v, s), shared)
 		notes = append(notes, b.followStack(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},

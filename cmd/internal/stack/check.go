@@ -24,6 +24,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	var steps []planStep
 	request := api.DryRunRequest{Stack: plan.stack.Name, Sites: plan.listedSites(), Restores: plan.restores != nil}
 	request.Listed = plan.mayLosePorts()
+	request.ShareData = plan.o.shareData
 	for _, s := range plan.steps {
 		if s.change == nil {
 			continue

@@ -48,6 +48,8 @@ The leader carries out the deploy, so Ctrl-C only stops watching. The exit code 
 				"Give the services new unnamed volumes, filled from their images"),
 			flags.String(&o.Resolve, "resolve-image",
 				`When to pin the digests of images: "always", "changed" or "never"`),
+			flags.Bool(&o.shareData, "share-data",
+				"Let the stack begin to write to a path or volume of another stack; later deploys need no flag"),
 			flags.Bool(&wait, "wait", "Wait for the outcome without a time limit, even without a terminal"),
 			flags.Duration(&o.waitTimeout, "wait-timeout",
 				"How long to watch before exiting with an error; the deploy goes on (default: an hour for the "+

@@ -148,14 +148,21 @@ func TestRenamedServiceKeepsItsFiles(t *testing.T) {
 
 func TestServiceThatIsNoLongerInTheFiles(t *testing.T) {
 	const volume = ", volumes: ['data:/data']}"
-	for name, c := range map[string]struct{ files, running, want string }{
-		"another service":     {"b: {image: web" + volume, "a: {image: postgres" + volume, "note: service s_a is not"},
-		"a renamed one":       {"b: {image: web" + volume, "a: {image: web" + volume, "warning: "},
-		"a renamed database":  {"b: {image: 'postgres:17'" + volume, "a: {image: postgres" + volume, "refused: "},
-		"a database's client": {"b: {image: redis, entrypoint: [sh]" + volume, "a: {image: redis" + volume, "warning"},
+	const old, noted, refused = "a: {image: db" + volume, "note: service s_a is not", "refused: "
+	for name, c := range map[string]struct {
+		files, running, want string
+		shareData            bool
+	}{
+		"a renamed one":     {files: "b: {image: 'db:2'" + volume, running: old, want: refused},
+		"another image":     {files: "b: {image: other" + volume, running: old, want: refused},
+		"its own program":   {files: "b: {image: db, entrypoint: [sh]" + volume, running: old, want: refused},
+		"which is meant":    {files: "b: {image: other" + volume, running: old, shareData: true, want: noted},
+		"a reader":          {files: "b: {image: db, volumes: ['data:/data:ro']}", running: old, want: noted},
+		"without a replica": {files: "b: {image: db, deploy: {replicas: 0}" + volume, running: old, want: noted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			plan, said := deployCase{files: c.files, running: c.running}.plan(t)
+			plan.o.shareData = c.shareData
 			if err := plan.checkLeftOver(t.Context()); err != nil {
 				said.WriteString("refused: " + err.Error())
 			}

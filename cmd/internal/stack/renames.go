@@ -2,7 +2,6 @@ package stack
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,10 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -98,48 +95,59 @@ func (plan *stackPlan) checkRenamed(ctx context.Context, s *compose.Service) err
 	return nil
 }
 
-// checkLeftOver names the services that the files no longer have, and that stay. It refuses a new database server
-// beside such a service on the same volume, because two servers would corrupt its files.
+// checkLeftOver names the services that the files no longer have, and that stay. Their data is protected like that of
+// another stack, because a renamed database would otherwise run twice on the same files.
 func (plan *stackPlan) checkLeftOver(context.Context) error {
 	if plan.o.chosen != nil {
 		return nil
 	}
+
 	for _, old := range plan.have.sortedServices() {
 		name := old.Spec.Name
 		if plan.service(name) != nil || plan.removes(name) {
 			continue
 		}
-		i := slices.IndexFunc(plan.stack.Services, func(s compose.Service) bool {
-			isNew := plan.have.services[s.Spec.Name].ID == ""
-			return isNew && repositoryOf(&s.Spec) == repositoryOf(&old.Spec) && deploy.SharesData(&s.Spec, &old.Spec)
-		})
-		if i < 0 {
-			if !plan.isInactive(name) {
-				plan.note("service %s is not in the files, and stays: --prune removes it", name)
-			}
-			continue
+
+		if err := plan.checkSuccessors(&old.Spec); err != nil {
+			return fmt.Errorf("%w. If both are meant to write there, deploy once with --share-data\n"+
+				"nothing was changed", err)
 		}
-		s := &plan.stack.Services[i]
-		text := fmt.Sprintf("%sservice %s would write to the same volume as %s, which is no longer in the files: if "+
-			"you have renamed it, deploy with --prune", at(s), s.Spec.Name, name)
-		if plan.isInactive(name) {
-			text = fmt.Sprintf("%sservice %s would write to the same volume as %s, whose profile is not enabled: "+
-				"remove that with `meshswarm service rm %[3]s`", at(s), s.Spec.Name, name)
+		if !plan.isInactive(name) {
+			plan.note("service %s is not in the files, and stays: --prune removes it", name)
 		}
-		if dbimage.IsServer(repositoryOf(&s.Spec)) && mayRun(&s.Spec) && mayRun(&old.Spec) {
-			return errors.New(text + "\nnothing was changed")
-		}
-		fmt.Fprintln(plan.p.Err, "warning:", output.OneLine(text))
 	}
 	return nil
 }
 
-// mayRun reports whether a service keeps a task running with its image's own command, as a database server does.
+// checkSuccessors refuses a new service that would run beside a service which is left over, on the same data. A service
+// of an inactive profile is still in the files, so only another one with its image counts as its successor.
+func (plan *stackPlan) checkSuccessors(old *swarm.ServiceSpec) error {
+	if plan.o.shareData || !mayRun(old) {
+		return nil
+	}
+
+	for i := range plan.stack.Services {
+		s := &plan.stack.Services[i]
+		isNew := plan.have.services[s.Spec.Name].ID == ""
+
+		switch {
+		case !isNew || !mayRun(&s.Spec) || !deploy.SharesData(&s.Spec, old):
+		case !plan.isInactive(old.Name):
+			return fmt.Errorf("%sservice %s would write to the same volume as %s, which is no longer in the files: if "+
+				"you have renamed it, deploy with --prune", at(s), s.Spec.Name, old.Name)
+		case repositoryOf(&s.Spec) == repositoryOf(old):
+			return fmt.Errorf("%sservice %s would write to the same volume as %s, whose profile is not enabled: "+
+				"remove that with `meshswarm service rm %[3]s`", at(s), s.Spec.Name, old.Name)
+		}
+	}
+	return nil
+}
+
+// mayRun reports whether a service keeps a task running.
 func mayRun(spec *swarm.ServiceSpec) bool {
 	replicas := pointer.Value(spec.Mode.Replicated).Replicas
 	isScaledDown := replicas != nil && *replicas == 0
-	hasOwnCommand := len(spec.TaskTemplate.ContainerSpec.Command) > 0
-	return !isScaledDown && !hasOwnCommand && !state.ModeOf(spec.Mode).Job()
+	return !isScaledDown && !state.ModeOf(spec.Mode).Job()
 }
 
 // warnOfTwin warns if a new stack, which is named after its directory, has the same services as another one.

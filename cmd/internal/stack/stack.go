@@ -231,6 +231,7 @@ type Options struct {
 	build, DryRun       bool
 	noBuild             bool
 	renewUnnamed, adopt bool
+	shareData           bool
 	Resolve             string
 	// origin is state.Deploy.Origin, once the files are read.
 	origin string

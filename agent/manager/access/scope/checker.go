@@ -61,7 +61,7 @@ type Checker struct {
 
 // NewChecker returns a checker for a deployer. v is the whole swarm. engines may be nil if only Exits is called.
 func NewChecker(v state.View, scope *state.Scope, engines func() []api.SwarmVolume) *Checker {
-	return newChecker(v, scope, engines, claimedSpecs(v))
+	return newChecker(v, scope, engines, ClaimedSpecs(v))
 }
 
 func newChecker(v state.View, scope *state.Scope, engines func() []api.SwarmVolume,
@@ -88,9 +88,9 @@ func newChecker(v state.View, scope *state.Scope, engines func() []api.SwarmVolu
 	return c
 }
 
-// claimedSpecs returns the specs that services have, or can get without a further request: by the rollback of an
+// ClaimedSpecs returns the specs that services have, or can get without a further request: by the rollback of an
 // update, or by a deploy that the leader has accepted.
-func claimedSpecs(v state.View) (all []*swarm.ServiceSpec) {
+func ClaimedSpecs(v state.View) (all []*swarm.ServiceSpec) {
 	for _, s := range v.Services() {
 		if s.PendingDelete {
 			continue

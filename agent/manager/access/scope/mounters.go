@@ -18,7 +18,7 @@ type Mounters struct {
 
 // NewMounters reads the services of a view.
 func NewMounters(v state.View) Mounters {
-	m := Mounters{specs: claimedSpecs(v)}
+	m := Mounters{specs: ClaimedSpecs(v)}
 	for _, s := range m.specs {
 		m.uses = append(m.uses, referencesOf(v, s))
 	}

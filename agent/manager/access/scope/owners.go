@@ -65,7 +65,7 @@ func (c *Checker) ownerOf(kind state.Kind, name string) string {
 }
 
 func liveOwners(v state.View) []state.Owner {
-	used := referencesOf(v, claimedSpecs(v)...)
+	used := referencesOf(v, ClaimedSpecs(v)...)
 	return slices.DeleteFunc(slices.Clone(v.Cluster().Owners), func(o state.Owner) bool { return !isLive(v, used, o) })
 }
 
