@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/label"
 )
 
@@ -46,9 +45,8 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 	if !started {
 		return ""
 	}
-	servesSite := len(state.FormerPorts{}.Sites(s.Spec.Labels)) > 0
-	isOwnCode := pointer.Value(listed).Built && !s.mountsDatabase()
-	isApplication := servesSite || isOwnCode
+	isOwnCode := pointer.Value(listed).Built
+	isApplication := s.servesSite() || (isOwnCode && r.writesOnlyForSites(s))
 	isDown := exited && !runs
 	if isApplication && isDown {
 		return ""
@@ -65,10 +63,23 @@ func (s *Service) hasData() bool {
 	return s.KeepsFiles || len(state.WritableMounts(&s.Spec.TaskTemplate)) > 0
 }
 
-func (s *Service) mountsDatabase() bool {
-	return slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), func(m mount.Mount) bool {
-		return dbimage.IsDataDir(path.Clean(m.Target))
-	})
+func (s *Service) servesSite() bool { return len(state.FormerPorts{}.Sites(s.Spec.Labels)) > 0 }
+
+// writesOnlyForSites reports whether services with a site mount all the data that a service writes, as with the uploads
+// of a worker, or of an application behind a proxy. A database server has its files to itself, whoever has built it.
+func (r *run) writesOnlyForSites(s *Service) bool {
+	ofSites := map[string]bool{}
+	for _, other := range r.sw.Services {
+		if !other.servesSite() {
+			continue
+		}
+		for _, m := range other.Spec.TaskTemplate.ContainerSpec.Mounts {
+			ofSites[m.Source] = true
+		}
+	}
+
+	isPrivate := func(m mount.Mount) bool { return !ofSites[m.Source] }
+	return !s.KeepsFiles && !slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), isPrivate)
 }
 
 func (s *Service) apiTasks() (tasks []swarm.Task) {
@@ -99,11 +110,10 @@ func HasCopies(s *swarm.ServiceSpec) bool {
 	return err == nil && policy.Active()
 }
 
-// HasOutgrown reports whether both the image and a volume of a database server were replaced between the specs old and
-// now, as in a major upgrade. The old image may be unable to read the new volume.
+// HasOutgrown reports whether both the image and a volume of a service were replaced between the specs old and now, as
+// in the major upgrade of a database. The old image may be unable to read the new volume.
 func HasOutgrown(now, old *swarm.ServiceSpec) bool {
-	image := old.TaskTemplate.ContainerSpec.Image
-	if !dbimage.IsServer(image) || image == now.TaskTemplate.ContainerSpec.Image {
+	if old.TaskTemplate.ContainerSpec.Image == now.TaskTemplate.ContainerSpec.Image {
 		return false
 	}
 	return writesElsewhere(now, old) && writesElsewhere(old, now)

@@ -110,7 +110,7 @@ func TestSafeStacksPruneLast(t *testing.T) {
 func TestWhatARollbackKeeps(t *testing.T) {
 	const once = "depends_on: {migrate: {condition: service_completed_successfully}}"
 	const before = "migrate: {image: 'app:1'}, seed: {image: 'app:1', restart: 'no'}, " +
-		"web: {image: 'app:1', volumes: ['data:/d', '/a:/etc/a:ro'], " + once + "}"
+		"web: {image: 'app:1', volumes: ['/a:/etc/a:ro'], " + once + "}"
 	const now = "migrate: {image: 'app:2'}, added: {image: x}, db: {image: db, volumes: ['data:/d'], x-copies: {}}, " +
 		"seed: {image: 'app:2', restart: 'no'}, " +
 		"web: {image: 'app:2', volumes: ['other:/d', '/b:/etc/a:ro'], x-copies: {every: 5m}, " + once + "}"

@@ -32,7 +32,7 @@ func TestRollbackKeepsAnImageWithItsVolume(t *testing.T) {
 		"a new volume elsewhere": {"postgres:15", spec("postgres:18", "v2:/data/18"), true},
 		"the same volume":        {"postgres:15.1", spec("postgres:15.2", "v1:/data"), false},
 		"an additional volume":   {"postgres:15.1", spec("postgres:15.2", "v1:/data", "v2:/more"), false},
-		"an application":         {"shop:1", spec("shop:2", "v2:/data"), false},
+		"an unknown image":       {"shop:1", spec("shop:2", "v2:/data"), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var notes strings.Builder
