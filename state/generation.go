@@ -56,11 +56,23 @@ func (c *Cluster) BeginGeneration(after string, now time.Time) {
 // a swarm which has replaced them all: repairing a replaced swarm must not take the stores from its successor.
 func (c *Cluster) ForceGeneration() { c.setGeneration(rankOf(c.Generation()) + 1) }
 
-// IsOnHold reports whether the swarm runs no scheduled jobs and sends no notifications, because it was restored and may
-// be a drill. A restore by 0.6 has begun no generation, and holds nothing back.
+// IsOnHold reports whether the swarm runs no scheduled jobs, sends no notifications, and lets no task reach anything
+// outside, because it was restored and may be a drill. A restore by 0.6 has begun no generation, and holds nothing
+// back.
 func (c *Cluster) IsOnHold() bool {
 	at, restored := c.Restored()
 	return restored && c.Generation() != "" && rankOf(c.Generation()) >= at.UnixMilli()
+}
+
+// HoldsTasksOn reports whether the tasks on a node, which may be nil, must reach nothing outside the swarm. A node of
+// the backup ends the hold when it returns, so its running tasks keep their connections.
+func (c *Cluster) HoldsTasksOn(n *Node) bool {
+	if !c.IsOnHold() {
+		return false
+	}
+
+	restored, _ := c.Restored()
+	return n == nil || !n.CreatedAt.Before(restored)
 }
 
 // EndRestore removes LabelRestored without a user's order. The swarm then ranks by the time of its restore, so it does

@@ -126,6 +126,7 @@ var internalLabels = label.Table{
 	private(LabelRestored, label.Swarm),
 	private("meshswarm.lost-changes", label.Swarm),
 	private("meshswarm.egress.public-only", label.Assignment),
+	private("meshswarm.egress.on-hold", label.Assignment),
 
 	// Nodes and their engines.
 	private(LabelSwarm, label.Container|label.Volume),

@@ -20,6 +20,14 @@ func OwnNetworkOf(spec *swarm.TaskSpec) string {
 	return ""
 }
 
+// UnfilteredNetwork returns the network of a spec's tasks if their packets do not pass through the data plane, or "".
+func UnfilteredNetwork(spec *swarm.TaskSpec) string {
+	if own := OwnNetworkOf(spec); own != "none" {
+		return own
+	}
+	return ""
+}
+
 // Attachments lists the swarm's networks that a task template names, each once.
 func Attachments(spec swarm.TaskSpec) []swarm.NetworkAttachmentConfig {
 	seen := map[string]struct{}{}

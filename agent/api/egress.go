@@ -11,6 +11,8 @@ type Egress struct {
 	List string `json:"List,omitempty"`
 	// PublicOnly is set if an admin has confined the service's stack.
 	PublicOnly bool `json:"PublicOnly,omitempty"`
+	// OnHold is set while the swarm lets no task reach the outside, whatever its list says (state.Cluster.IsOnHold).
+	OnHold bool `json:"OnHold,omitempty"`
 	// Refused has the latest destinations first. Like logs, their names come from the tasks.
 	Refused []RefusedDestination `json:"Refused,omitempty"`
 	// Machine has the ports of their own machines that tasks have asked for without an entry.
@@ -18,6 +20,12 @@ type Egress struct {
 	// Unanswered names the nodes whose refusals are missing.
 	Unanswered []string `json:"Unanswered,omitempty"`
 }
+
+// IsLimited reports whether anything limits where the service may connect, apart from its own machine.
+func (e *Egress) IsLimited() bool { return e.List != "" || e.PublicOnly || e.OnHold }
+
+// WhyOnHold explains the refusals of an Egress that is OnHold.
+const WhyOnHold = "the tasks of a restored swarm reach nothing outside it until `meshswarm swarm take-over`"
 
 // RefusedDestination counts the refusals of a destination since the nodes' agents have started.
 type RefusedDestination struct {

@@ -46,6 +46,10 @@ func (r *runner) advance(ctx context.Context, o order) error {
 		if state.Rank(o.task.Task.DesiredState) <= state.Rank(swarm.TaskStateReady) {
 			return errIdle
 		}
+		if why := whyAwaitsTakeOver(o.task); !why.Empty() {
+			r.setError(why)
+			return errIdle
+		}
 		if why := r.w.whyApart(&o.task.Task); !why.Empty() {
 			r.setError(why)
 			return errConflict

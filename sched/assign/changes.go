@@ -54,6 +54,9 @@ func (d *dirty) note(v state.View, c state.Change) {
 		if old == nil || !sameClusterForSites(old, o) {
 			d.noteSites(v, "")
 		}
+		if old.IsOnHold() != o.IsOnHold() {
+			tasks = v.Tasks()
+		}
 	case *state.Secret:
 		d.noteSites(v, "auth=")
 	case *state.Revision:

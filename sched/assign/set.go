@@ -280,6 +280,7 @@ func union[V any](a, b map[string]V) map[string]V {
 
 // source provides the objects that rows are made of.
 type source interface {
+	Cluster() *state.Cluster
 	Node(id string) *state.Node
 	Service(id string) *state.Service
 	Revision(serviceID string, spec uint64) *state.Revision

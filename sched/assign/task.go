@@ -32,6 +32,9 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 		if s.Confinement.PublicOnly {
 			b.labels = egress.Confine(b.labels)
 		}
+		if v.Cluster().HoldsTasksOn(v.Node(t.NodeID)) {
+			b.labels = egress.Hold(b.labels)
+		}
 		b.machine = s.Machine.For(t)
 		b.auth = s.RegistryAuthFor(t)
 		b.former = s.FormerPorts[t.SpecVersion]

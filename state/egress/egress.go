@@ -17,6 +17,9 @@ const Label = "meshswarm.egress"
 // labelPublicOnly marks the labels that nodes get with the tasks of a confined stack. No spec has it.
 const labelPublicOnly = "meshswarm.egress.public-only"
 
+// labelOnHold marks the labels that nodes get with the tasks of a swarm that is on hold. No spec has it.
+const labelOnHold = "meshswarm.egress.on-hold"
+
 // UserAgentToken in a request's User-Agent says that the client knows x-egress and meshswarm's other Compose keys. The
 // leader keeps the protection of a stack's service for other clients, because they leave it out by accident.
 const UserAgentToken = "meshswarm-egress"
@@ -93,6 +96,19 @@ func Confine(labels map[string]string) map[string]string {
 	confined[labelPublicOnly] = "true"
 	return confined
 }
+
+// Hold returns a copy of a service's labels for which In returns an empty list, and IsHeld is true. Nodes of the last
+// release obey that list, too.
+func Hold(labels map[string]string) map[string]string {
+	held := map[string]string{}
+	maps.Copy(held, labels)
+	held[Label] = None
+	held[labelOnHold] = "true"
+	return held
+}
+
+// IsHeld reports whether labels are a result of Hold.
+func IsHeld(labels map[string]string) bool { return labels[labelOnHold] != "" }
 
 // PublicOnly returns a list that allows only the public addresses among those that l allows. That also holds for the
 // addresses of its names.

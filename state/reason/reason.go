@@ -31,6 +31,8 @@ const (
 
 // The codes of a task's error.
 const (
+	// AwaitsTakeOver is for a task of a restored swarm that does not start, because it could reach the outside.
+	AwaitsTakeOver Code = "awaits-take-over"
 	// Exited is for a program that has ended with an exit code other than 0, when no more is known.
 	Exited Code = "exited"
 	// Killed is like Exited, with a cause such as a lack of memory.

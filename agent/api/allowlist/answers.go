@@ -31,7 +31,7 @@ const (
 )
 
 // Egress is only for users who may read logs, because tasks choose the names in it.
-const Egress List = `List PublicOnly Refused{Host Addr Private Port Protocol Count Last Entry} Unanswered
+const Egress List = `List PublicOnly OnHold Refused{Host Addr Private Port Protocol Count Last Entry} Unanswered
 	Machine{Protocol Port StillOpen}`
 
 // The lists for what commands print as JSON.

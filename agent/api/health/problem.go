@@ -132,6 +132,9 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, damageProblems(nodes)...)
 	found = append(found, lossProblems(stats.LostChanges)...)
 	found = append(found, sleepProblems(services, stats.Sleepers)...)
+	if stats.OnHold {
+		found = withHold(found, byService)
+	}
 	found = withoutStopped(found, services)
 	for i := range found {
 		p := &found[i]

@@ -88,8 +88,8 @@ func ownerProblems(stats api.Stats) []Problem {
 	p := Problem{Severity: Error, Kind: KindSwarm, Topic: "owner", Command: takeOver, Code: CodeTakeOver}
 	switch {
 	case stats.OnHold:
-		p.Text = "was restored from a backup, and runs no cron jobs and sends no notifications: unless this is a " +
-			"drill, let it take over"
+		p.Text = "was restored from a backup, and runs no cron jobs and sends no notifications, and its tasks " +
+			"reach nothing outside: unless this is a drill, let it take over"
 	case slices.Contains(codes, reason.StoreReplaced):
 		p.Text = "was replaced by a swarm that was recovered from its backups, and backs up nothing any more: shut " +
 			"it down, or let it take over again, which ends the other swarm's backups"

@@ -31,7 +31,7 @@ func checkEgress(s *state.Service) error {
 
 // whyNotConfinable names what would let a service reach private addresses despite any list, or returns "".
 func whyNotConfinable(spec *swarm.ServiceSpec) string {
-	if own := validate.UnfilteredNetwork(spec); own != "" {
+	if own := state.UnfilteredNetwork(&spec.TaskTemplate); own != "" {
 		return fmt.Sprintf("the network %q", own)
 	}
 	c := spec.TaskTemplate.ContainerSpec

@@ -44,16 +44,21 @@ func (r request) serviceEgress() (any, error) {
 // egressOf asks the nodes about a service.
 func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) api.Egress {
 	e := api.Egress{List: s.Spec.Labels[egress.Label], PublicOnly: s.Confinement.PublicOnly}
+	e.OnHold = b.isOnHold(v)
 	all, unanswered := b.askNodes(ctx, v, s)
 
 	var unlisted []api.RefusedDestination
 	e.Machine, unlisted = machinePorts(all)
-	if e.List == "" && !e.PublicOnly {
+	if !e.IsLimited() {
 		return e
 	}
 
 	e.Unanswered = unanswered
 	e.Refused = mergeRefusals(unlisted)
+	if e.OnHold { // no entry would help
+		return e
+	}
+
 	list := egress.In(s.Spec.Labels)
 	for i, r := range e.Refused {
 		entry, ok := entryFor(r)
@@ -65,6 +70,16 @@ func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) 
 		}
 	}
 	return e
+}
+
+// isOnHold reports whether the swarm of the caller's view is on hold. A deployer's view lacks the labels that say so.
+func (b *Backend) isOnHold(v state.View) bool {
+	if b.scope == nil {
+		return v.Cluster().IsOnHold()
+	}
+
+	_, whole, err := b.wholeView()
+	return err == nil && whole.Cluster().IsOnHold()
 }
 
 // askNodes returns the nodes' records of a service, and the names of the nodes that have not answered.
@@ -183,7 +198,10 @@ func (b *Backend) noteRefusals(ctx context.Context, v state.View, d *state.Deplo
 		return
 	}
 	because := "x-egress does not list them"
-	if s.Confinement.PublicOnly {
+	switch {
+	case list.OnHold:
+		because = api.WhyOnHold
+	case list.PublicOnly:
 		because = "they are not public, or " + because
 	}
 	deploy.Say(d, state.DeployMessage{Note: true, Text: fmt.Sprintf(

@@ -94,3 +94,17 @@ func TestFailedDeployNamesItsRefusals(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 }
+
+func TestRefusalsOnHold(t *testing.T) {
+	b, _, s := refusingSwarm("", api.RefusedDestination{Host: "pay.example", Protocol: "dns", Count: 1})
+	now := time.Now()
+	cluster := &state.Cluster{ID: "swarm"}
+	cluster.Spec.Labels = map[string]string{state.LabelRestored: now.Format(time.RFC3339Nano)}
+	cluster.BeginGeneration("", now)
+	node := &state.Node{ID: "a", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
+
+	e := b.egressOf(t.Context(), state.New().View().With([]state.Object{cluster, node, s}), s)
+	if !e.OnHold || len(e.Refused) != 1 || e.Refused[0].Entry != "" {
+		t.Errorf("a service without a list has %+v, want the hold and a refusal without an entry", e)
+	}
+}

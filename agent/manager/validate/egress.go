@@ -1,7 +1,6 @@
 package validate
 
 import (
-	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
@@ -15,17 +14,9 @@ func Egress(s *swarm.ServiceSpec) error {
 		return apierr.Invalid("label %s has no effect on a container: write x-egress, or label the service",
 			egress.Label)
 	}
-	if own := UnfilteredNetwork(s); own != "" && s.Labels[egress.Label] != "" {
+	if own := state.UnfilteredNetwork(&s.TaskTemplate); own != "" && s.Labels[egress.Label] != "" {
 		return apierr.Invalid("an egress list cannot be enforced in the network %q of each node: attach the service "+
 			"to a network of the swarm, or remove the list", own)
 	}
 	return nil
-}
-
-// UnfilteredNetwork returns the service's network if its packets do not pass through the data plane, or "".
-func UnfilteredNetwork(s *swarm.ServiceSpec) string {
-	if own := state.OwnNetworkOf(&s.TaskTemplate); own != network.NetworkNone {
-		return own
-	}
-	return ""
 }

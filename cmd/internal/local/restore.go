@@ -195,7 +195,8 @@ Then look at `+"`meshswarm node ls`"+`: former managers come back as workers; re
 What was changed after the backup is lost; nodes removed and tokens rotated since then are valid again: remove and
 rotate them again. `+"`meshswarm volume restore --all`"+` brings back the volumes of lost nodes.
 
-The swarm only reads its off-site stores, runs no cron jobs and sends no notifications until one of its former nodes
-returns, or you run `+"`meshswarm swarm take-over`"+`. In a drill, do not run that.
+The swarm only reads its off-site stores, runs no cron jobs and sends no notifications, and its tasks reach nothing
+outside it, until one of its former nodes returns, or you run `+"`meshswarm swarm take-over`"+`.
+In a drill, do not run that.
 `, about.SwarmID, about.Time.Local().Format(time.RFC1123), up)
 }

@@ -23,7 +23,7 @@ func readEgress(ctx context.Context, manager api.Client, service string) (*api.E
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("ask what the service was refused: %w", err)
-	case e.List == "" && !e.PublicOnly && len(e.Machine) == 0:
+	case !e.IsLimited() && len(e.Machine) == 0:
 		return nil, nil
 	}
 	return &e, nil
@@ -55,7 +55,7 @@ func printMachinePorts(p *command.Program, ports []api.MachinePort, remedy strin
 func printEgress(p *command.Program, e *api.Egress, remedy string) error {
 	if len(e.Machine) > 0 {
 		printMachinePorts(p, e.Machine, remedy)
-		if e.List == "" && !e.PublicOnly {
+		if !e.IsLimited() {
 			return nil
 		}
 		fmt.Fprintln(p.Out)
@@ -68,6 +68,9 @@ func printEgress(p *command.Program, e *api.Egress, remedy string) error {
 	}
 	if e.PublicOnly {
 		fmt.Fprintln(p.Out, "An admin has confined this stack to public addresses.")
+	}
+	if e.OnHold {
+		fmt.Fprintf(p.Out, "On hold: %s.\n", api.WhyOnHold)
 	}
 	if len(e.Unanswered) > 0 {
 		p.Warn([]string{"warning: refusals may be missing, because these nodes have not answered: " +

@@ -46,7 +46,10 @@ func noteRefusals(
 	})
 	for _, r := range recent[:min(len(recent), maxRefusedInNote)] {
 		remedy := ""
-		if r.Entry != "" {
+		switch {
+		case e.OnHold:
+			remedy = ": " + api.WhyOnHold
+		case r.Entry != "":
 			remedy = ": if it needs that, add `- " + strconv.Quote(r.Entry) + "` to its x-egress"
 		}
 		fmt.Fprintf(p.Err, "note: the service was refused %s%s\n", destinationText(r, e.PublicOnly), remedy)

@@ -66,6 +66,25 @@ func TestFailedRunNamesRefusals(t *testing.T) {
 	}
 }
 
+func TestRefusalsOnHoldNameTheTakeOver(t *testing.T) {
+	began := time.Unix(1e9, 0)
+	e := api.Egress{OnHold: true, Refused: []api.RefusedDestination{{Host: "pay.test", Protocol: "dns", Last: began}}}
+	node := nodeAnswering(t, map[string]any{"egress": e})
+
+	var noted, explained strings.Builder
+	failed := &command.StatusError{Code: 1}
+	noteRefusals(t.Context(), &command.Program{Err: &noted}, node, serviceOfShop("x", "web"), began, failed)
+	if err := printEgress(&command.Program{Out: &explained}, &e, ""); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, text := range []string{noted.String(), explained.String()} {
+		if !strings.Contains(text, "pay.test") || !strings.Contains(text, "swarm take-over") {
+			t.Errorf("got %q, want the destination and the command that ends the hold", text)
+		}
+	}
+}
+
 func TestExplainDoesNotDenyTheMachinesRefusal(t *testing.T) {
 	var out strings.Builder
 	e := &api.Egress{List: "a.test", Machine: []api.MachinePort{{Protocol: "tcp", Port: 9001}}}

@@ -13,10 +13,11 @@ import (
 
 func takeOverCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "take-over", Usage: "Make a restored or replaced swarm the owner of its off-site stores",
-		Description: "A restored swarm only reads its off-site stores, runs no cron jobs and sends no notifications, " +
-			"so that a drill does no\nharm. Run this when the swarm that made the backup is lost for good. If that " +
-			"swarm returns, it changes nothing in the\nstores, unless you run this there.",
+		Name: "take-over", Usage: "Let a restored or replaced swarm take the place of its predecessor",
+		Description: "A restored swarm may be a drill, so it is on hold: its tasks reach nothing outside the swarm, " +
+			"and it runs no cron jobs,\nsends no notifications, and only reads its off-site stores. This command " +
+			"ends the hold, and restarts no task.\nRun it when the swarm that made the backup is lost for good. " +
+			"If that swarm returns, it changes nothing in the stores,\nunless you run this there.",
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			outcome, err := api.New(node).TakeOver(c.Context)
 			if err != nil {

@@ -270,6 +270,9 @@ func (x *Index) task(t *state.Task) state.AssignedTask {
 		if s.Confinement.PublicOnly {
 			a.ServiceLabels = egress.Confine(s.Spec.Labels)
 		}
+		if x.view.Cluster().HoldsTasksOn(x.view.Node(t.NodeID)) {
+			a.ServiceLabels = egress.Hold(a.ServiceLabels)
+		}
 		a.Machine = s.Machine.For(t)
 		a.RegistryAuth = s.RegistryAuthFor(t)
 		a.FormerPorts = s.FormerPorts[t.SpecVersion]

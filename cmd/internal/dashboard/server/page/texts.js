@@ -55,6 +55,7 @@ export const t = {
     title: 'Egress', list: 'Allowed outside the swarm', confined: 'Confined by an admin',
     publicOnly: 'Only public addresses', unanswered: 'No answer from', destination: 'Destination',
     protocol: 'Protocol', last: 'Last', none: 'No destination was refused.', nothing: 'Nothing',
+    onHold: 'On hold', untilTakeOver: 'Nothing outside is reachable until the restored swarm takes over',
     add: 'Add those that the service needs to x-egress:',
   },
   table: {

@@ -9,7 +9,9 @@ import { Table, numberColumn } from './table.js';
  * @typedef {{Host: string, Addr?: string, Port?: number, Protocol: string, Count: number, Last: string,
  *   Entry?: string}} Refusal
  */
-/** @typedef {{List?: string, PublicOnly?: boolean, Refused?: Refusal[], Unanswered?: string[]}} Answer */
+/**
+ * @typedef {{List?: string, PublicOnly?: boolean, OnHold?: boolean, Refused?: Refusal[], Unanswered?: string[]}} Answer
+ */
 
 /** @param {Refusal} r */
 function destination({ Host, Addr, Port }) {
@@ -32,7 +34,7 @@ const columns = [
 export function Egress({ service }) {
   /** @type {{Value?: Answer}} */
   const { Value: e } = useLookup('egress', service.ID, { every: 10000 });
-  if (!e?.List && !e?.PublicOnly) return null;
+  if (!e?.List && !e?.PublicOnly && !e?.OnHold) return null;
   const rows = (e.Refused ?? []).map((r) => ({ ...r, ID: `${destination(r)} ${r.Protocol}` }));
   const entries = [...new Set(rows.map((r) => r.Entry).filter(Boolean))].sort();
   return html`
@@ -40,6 +42,7 @@ export function Egress({ service }) {
       <${Facts} facts=${[
         [t.egress.list, e.List === 'none' ? t.egress.nothing : e.List?.split(',')],
         [t.egress.confined, e.PublicOnly && t.egress.publicOnly],
+        [t.egress.onHold, e.OnHold && t.egress.untilTakeOver],
         [t.egress.unanswered, e.Unanswered],
       ]} />
       <${Table} name=${t.column.refused} rows=${rows} filter=${false} columns=${columns} empty=${t.egress.none} />
