@@ -20,6 +20,10 @@ var unreleased = map[string]string{
 	"node MachinePaths.Shared":  "agent/node/facts reports it with feature.AllPaths",
 
 	"service GuardedPorts": "agent/manager/control sets it with feature.GuardedPorts",
+
+	"volumeset StoreLosses":        "View.NoteStoreLoss raises it with feature.StoreLosses",
+	"volumeset Copies.StoreLosses": "it is at most the set's StoreLosses",
+	"volumeset RehearsalFailed":    "agent/backup/keeper sets it with feature.StoreLosses",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

@@ -53,6 +53,10 @@ type VolumeSet struct {
 	BackupOnly bool `json:"BackupOnly,omitempty"`
 	// OwnKey is set if the off-site snapshots have a key that no other set has.
 	OwnKey bool `json:"OwnKey,omitempty"`
+	// StoreLosses rises whenever the off-site store is found to have lost something. See ConfirmedCopy.
+	StoreLosses uint64 `json:"StoreLosses,omitempty"`
+	// RehearsalFailed is set if the last rehearsal could not restore the set.
+	RehearsalFailed bool `json:"RehearsalFailed,omitempty"`
 
 	Holder string `json:"Holder,omitempty"`
 	// Epoch starts at 1, and rises with each change of Holder.
@@ -284,6 +288,8 @@ type VolumeCopy struct {
 	Taken    time.Time `json:"Taken,omitzero"`
 	// SameAs is the ID of a later snapshot that was not sent, because it has the same files. Taken is then its time.
 	SameAs string `json:"SameAs,omitempty"`
+	// StoreLosses is the set's value at the time when the upload to OffSite began.
+	StoreLosses uint64 `json:"StoreLosses,omitempty"`
 	// Sent is the number of bytes that were sent for it.
 	Sent int64 `json:"Sent,omitempty"`
 	// Stored is the bytes that all snapshots take on a keeper.
@@ -365,7 +371,7 @@ func (s *VolumeSet) Copy(node string) VolumeCopy {
 
 // HasFinal reports whether a node, or OffSite, has all writes.
 func (s *VolumeSet) HasFinal(node string) bool {
-	c := s.Copy(node)
+	c := s.ConfirmedCopy(node)
 	return s.Status.Final != "" && (c.Snapshot == s.Status.Final || c.SameAs == s.Status.Final)
 }
 
@@ -434,7 +440,9 @@ func (s *VolumeSet) CopiesText(name func(id string) string, now time.Time) strin
 		c, text := s.Copy(id), "none yet"
 		// A holder that is lost or has stopped may not have been able to report that a copy has fallen behind.
 		holderRuns := len(s.Contacts) == 0 && !s.Status.Stopping
-		if c.Following && holderRuns {
+		if s.MayBeLost(id) {
+			text = "may be lost"
+		} else if c.Following && holderRuns {
 			text = "up to date"
 		} else if c.Snapshot != "" {
 			text = max(now.Sub(c.UpTo(s.heardBy(id))), 0).Round(time.Second).String() + " old"

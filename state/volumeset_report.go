@@ -22,6 +22,8 @@ type VolumeSetReport struct {
 	// Copies are the copies that the holder has made or tried to make. A keeper reports only its own. An entry without
 	// a Snapshot only sets Err.
 	Copies []VolumeCopy `json:"Copies,omitempty"`
+	// StoreLosses is above the set's if the holder has found that the off-site store has lost something.
+	StoreLosses uint64 `json:"StoreLosses,omitempty"`
 	// Contact and Stop are sent by a keeper while the holder is down. The leader sets Node and Since.
 	Contact *KeeperContact `json:"Contact,omitempty"`
 	Stop    HolderStop     `json:"Stop,omitzero"`
@@ -171,6 +173,7 @@ func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 		next.SameAs = reason.Clip(c.SameAs, maxReportText)
 		next.Taken = c.Taken.UTC()
 		next.Sent = c.Sent
+		next.StoreLosses = min(c.StoreLosses, s.StoreLosses)
 	}
 	if byHolder {
 		next.Following, next.WAL = c.Following, c.WAL.UTC()

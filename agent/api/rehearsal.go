@@ -46,6 +46,8 @@ type Part struct {
 	Kind   string `json:"Kind"`
 	Name   string `json:"Name,omitempty"`
 	Result string `json:"Result"`
+	// Set is the ID of the volume set of a PartVolumes. Only the leader that rehearses knows it.
+	Set string `json:"-"`
 	// ID names the backup or snapshot. Time is the moment that it restores to, including the WAL.
 	ID         string    `json:"ID,omitempty"`
 	Time       time.Time `json:"Time,omitzero"`

@@ -21,6 +21,7 @@
 //	spans of time    spans.go, wal_ends.go; wal_fill.go: closing their gaps
 //	transfers        copy.go, remote.go
 //	off-site stores  offsite.go, offsite_file.go, offsite_keys.go, s3.go; owner.go: which swarm may change one
+//	lost objects     lost.go: whether an off-site store still has what was written
 //	swarms' backups  backups.go, backups_time.go; images.go, images_store.go, images_layer.go
 //	rehearsals       inspection.go: finding what an off-site store has lost of a set
 //

@@ -119,7 +119,7 @@ func (s *blockStore) confirm(ctx context.Context) error {
 	sizes, err := s.backend.list(ctx, s.prefix)
 	for _, p := range packs {
 		if err == nil && sizes[p.name] != p.size && !p.removed {
-			err = fmt.Errorf("the store has lost %s during the copy", p.name)
+			err = fmt.Errorf("%w %s", ErrLost, p.name)
 		}
 	}
 	return err

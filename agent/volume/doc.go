@@ -16,7 +16,8 @@
 //	                off-site (send.go). This needs no leader. When the writers have ended, it takes a final snapshot
 //	                (final.go). Without a lease it pauses the tasks instead (holder.go). It also restores in place
 //	                (restore.go). The interval follows the length of the pauses (pace.go). Between snapshots, it reads
-//	                and sends PostgreSQL's WAL (wal.go), and reports the times that cannot be restored (spans.go).
+//	                and sends PostgreSQL's WAL (wal.go), and reports the times that cannot be restored (spans.go). It
+//	                checks that the off-site store still has what was sent (store_check.go).
 //	keeper          stores what the holder sends, applies the retention (copies.go), and grants promises
 //	                (server.go). It records when it has last heard from the holder (contacts.go).
 //	holder, keeper  fetch the older snapshots and WAL that they lack from the set's other nodes (history.go).

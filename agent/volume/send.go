@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// idleEvery is how often an unchanged volume is sent off-site anyway, which shows that the store still has it.
+// idleEvery is how often an unchanged volume is sent off-site anyway, which verifies and prunes the store.
 const idleEvery = 24 * time.Hour
 
 // sender gives the holder's snapshots to one place: a keeper, or state.OffSite.
@@ -26,6 +26,8 @@ type sender struct {
 	at   time.Time
 	// asked is when it last asked for a review of the place's WAL.
 	asked time.Time
+	// checked is when it last checked that the off-site store has lost nothing.
+	checked time.Time
 }
 
 // copyTo sends each newest snapshot of the holder to a keeper, or off-site. A slow place skips some.
@@ -37,9 +39,10 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 		delete(s.gaps, place)
 	})
 	defer s.wal.noteSnapshot(place, snapshot.Header{})
-	to := &sender{set: s, v: v, place: place}
+	to := &sender{set: s, v: v, place: place, checked: time.Now()}
 	if place == state.OffSite {
 		defer s.fault(checkOffSite, nil)
+		defer s.tell(v, func(r *state.VolumeSetReport) { r.StoreLosses = 0 })
 		// The first snapshot may be the final one of a stack whose secret has been removed with it.
 		_ = to.open(ctx) // send tries again, and reports the error
 	}
@@ -70,19 +73,41 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 				s.log.Warn("copy a snapshot", "volumes", v.Volumes, "peer", place, "err", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-next:
-		case <-again:
-		case <-s.wal.place(place).stalls:
+		if mustRepeat := to.await(ctx, next, again); mustRepeat {
+			done = ""
 		}
 	}
+}
+
+// await waits for the next snapshot or attempt, and checks the off-site store meanwhile. It reports whether the newest
+// snapshot has to be sent even if it was sent before.
+func (to *sender) await(ctx context.Context, next <-chan struct{}, again <-chan time.Time) (mustRepeat bool) {
+	var doubts <-chan struct{}
+	var due <-chan time.Time
+	if to.place == state.OffSite {
+		doubts, due = to.doubts, time.After(time.Until(to.checked.Add(checkStoreEvery)))
+	}
+
+	select {
+	case <-ctx.Done():
+	case <-next:
+	case <-again:
+	case <-to.wal.place(to.place).stalls:
+	case <-doubts:
+		return to.checkStore(ctx) != nil
+	case <-due:
+		return to.checkStore(ctx) != nil
+	}
+	return false
 }
 
 // deliver brings the place up to date with h, and reports that to the leader. If the off-site store is not due for a
 // snapshot yet, it only returns how long to wait.
 func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Duration, err error) {
 	report := copyOf(to.place, h)
+	if to.place == state.OffSite {
+		report.StoreLosses = to.v.StoreLosses
+	}
 	unchanged := to.store != nil && h.SameFiles(&to.last)
 	list, err := to.marked(ctx, h)
 	final, _ := to.final(to.v)
@@ -101,6 +126,11 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 		}
 	}
 	began := time.Now()
+	if err == nil && to.place == state.OffSite { // the upload would hide a loss, which concerns other sets too
+		if failure := to.checkStore(ctx); errors.Is(failure, snapshot.ErrStalled) {
+			err = failure
+		}
+	}
 	for _, m := range list {
 		if err == nil && m.ID != h.ID {
 			// A snapshot that was damaged or pruned meanwhile must not hold up the newer ones.

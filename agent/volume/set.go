@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -43,6 +44,7 @@ type set struct {
 	conns     chan moveConn
 	receiving atomic.Value
 	dirty     chan struct{} // capacity 1: the report has changed
+	doubts    chan struct{} // capacity 1: the off-site store may have lost something
 	wal       *walState
 	// paused is how long the present attempt at a snapshot has paused the writers. Attempts never overlap.
 	paused time.Duration
@@ -72,6 +74,7 @@ func newSet(n *Node, id string) *set {
 		log:    n.log.With("set", id),
 		conns:  make(chan moveConn),
 		dirty:  make(chan struct{}, 1),
+		doubts: make(chan struct{}, 1),
 		faults: map[string]reason.Message{},
 		stored: make(chan struct{}),
 		sent:   map[string]outcome{},
@@ -146,7 +149,10 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		}
 		if v.Policy.OffSite != "" {
 			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.OffSite) },
-				"off-site", v.OwnKey, v.OffSiteSecret, v.Policy.OffSiteEvery, v.Dropped)
+				"off-site", v.OwnKey, v.OffSiteSecret, v.Policy.OffSiteEvery, v.Dropped, v.StoreLosses)
+			if v.RehearsalFailed {
+				add(func(context.Context, *state.VolumeSet) { wakeup.Send(s.doubts) }, "doubt")
+			}
 		}
 		if followsWAL(v) {
 			add(s.followWAL, "follow WAL", v.Volumes, v.Policy.WAL)
@@ -155,7 +161,7 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 			}
 			if v.Policy.OffSite != "" {
 				add(func(ctx context.Context, v *state.VolumeSet) { s.sendWAL(ctx, v, state.OffSite) },
-					"WAL off-site", v.OffSiteSecret)
+					"WAL off-site", v.OffSiteSecret, v.StoreLosses)
 			}
 		}
 	case slices.Contains(v.Keepers, self) && v.Change == nil:

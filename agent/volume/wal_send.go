@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -50,6 +51,8 @@ type walSender struct {
 	warned bool
 	// reviewed is the value of walPlace.reviews at the last complete review.
 	reviewed int
+	// refills is set until a store that has lost data has all WAL since its new snapshot.
+	refills bool
 }
 
 var (
@@ -65,7 +68,8 @@ func (s *set) newWALSender(v *state.VolumeSet, place string) *walSender {
 // sendWAL sends the chunks of each run to a place, once that has a snapshot of the run.
 func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 	to := s.newWALSender(v, place)
-	to.upTo = s.earlierWAL(ctx, v.Copy(place))
+	to.upTo = s.earlierWAL(ctx, v.ConfirmedCopy(place))
+	to.refills = v.MayBeLost(place)
 	defer to.setFault(nil, nil)
 	defer s.wal.changePlace(place, func(p *walPlace) { p.unsent, p.stalled = snapshot.WALStart{}, false })
 	defer func() { s.tellWAL(v, place, walCopy{upTo: to.upTo}) }()
@@ -189,6 +193,7 @@ func (to *walSender) step(ctx context.Context) (again bool, err error) {
 	}
 	if to.next >= wanted {
 		to.caughtUp = time.Now()
+		to.refills = to.refills && to.run == ""
 		if start == nil || start.Run == to.run {
 			return to.review(ctx)
 		}
@@ -236,6 +241,13 @@ func (to *walSender) push(ctx context.Context, b snapshot.WALBatch) error {
 		if err := to.open(ctx); err != nil {
 			return err
 		}
+
+		switch err := to.confirm(ctx); { // WAL is of no use without its snapshot
+		case errors.Is(err, snapshot.ErrLost):
+			wakeup.Send(to.doubts)
+		case errors.Is(err, snapshot.ErrStalled):
+			return err
+		}
 		return to.store.PushWAL(ctx, b)
 	}
 	keeper, err := to.n.remote(to.place, to.id)
@@ -248,7 +260,7 @@ func (to *walSender) push(ctx context.Context, b snapshot.WALBatch) error {
 // follows reports whether the place gets the WAL as it is written.
 func (to *walSender) follows() bool {
 	run, _ := to.state()
-	return run.live() && time.Since(to.caughtUp) < to.interval()+walLate
+	return run.live() && !to.refills && time.Since(to.caughtUp) < to.interval()+walLate
 }
 
 // tellUploaded reports where the WAL ends off-site after a round of uploads, so about once a minute. Only by that can

@@ -276,10 +276,11 @@ func (s verifiedSwarm) checkDamage(t *testing.T) {
 		{largest, "layers/*/*", 50, "NAME cannot be read"},
 		{largest, "layers/*/*", deleted, "NAME is missing"},
 		{newest, "snapshots/*/" + s.snapshot, 50, "NAME cannot be read"},
-		{newest, "snapshots/*/" + s.snapshot, deleted, "the newest snapshot, NAME"},
 		{largest, "packs/*/*/*", 30, "the manifest of snapshot"},
 		{largest, "packs/*/*/*", -10, "the index at the end of the pack"},
 		{largest, "packs/*/*/*", 1 << 20, "NAME is damaged"},
+		// The first failure of the volume has made its holder check the store, and that would have replaced these.
+		{newest, "snapshots/*/" + s.snapshot, deleted, "the newest snapshot, NAME"},
 		{largest, "packs/*/*/*", deleted, "a pack is missing"},
 		{second, "wal/*/*", deleted, "is missing, before wal/"},
 		{second, "wal/*/*", 50, "NAME cannot be read"},

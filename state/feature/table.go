@@ -10,6 +10,7 @@ var table = []*Feature{
 	FixedAddresses,
 	GuardedPorts,
 	LastingClaims,
+	StoreLosses,
 }
 
 // AllPaths makes every path of the machine that tasks write to their data. The last release would upload such a path
@@ -26,6 +27,9 @@ var GuardedPorts = &Feature{Since: 8, name: "the explicit address 0.0.0.0", inst
 // LastingClaims is reached once no leader can come that forgets claims with the history of tasks. Until then, each new
 // leader writes the missing ones.
 var LastingClaims = &Feature{Since: 8, name: "a claim that outlasts its tasks"}
+
+// StoreLosses is the record that an off-site store has lost data, or that a volume has failed its rehearsal.
+var StoreLosses = &Feature{Since: 8, name: "the record of what an off-site store has lost"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

@@ -86,11 +86,12 @@ const (
 	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Until Lost
 		LeaseEnds Source Bytes Total Err:t`
 	setFields = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
+		StoreLosses RehearsalFailed
 		Policy{Copies Every Pause Failover MaxAge FixedMaxAge AutoEvery AutoPause WAL Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}
 		Requests{Service Since Snapshot Err:t} InPlace HolderName BackupOnly Recovered Migration{Service Ended}
 		Change{` + changeFields + `} Last{` + changeFields + `}
-		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL Gaps GapFrom GapTo}
+		Copies{Node Snapshot SameAs Taken StoreLosses Sent Err:t Following WAL Gaps GapFrom GapTo}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}
 		Contacts{Node Restart Orderly Heard} =Reasons`
 

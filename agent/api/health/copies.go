@@ -221,6 +221,9 @@ func (c *setCheck) copies() {
 			c.add(Warning, id, takeOver, "cannot be copied to %s: %s", c.name(id), x.Err)
 		case x.Err != "":
 			c.add(Warning, id, command, "cannot be copied to %s: %s", c.name(id), x.Err)
+		case c.MayBeLost(id):
+			c.add(Warning, id, command, "is being uploaded again, because %s has lost data: find out what deletes "+
+				"its objects", c.name(id))
 		case c.HasFinal(id): // it has all writes, however old it is
 		case x.Snapshot == "":
 			severity := Info

@@ -22,7 +22,7 @@ type Backup struct {
 	Node    string
 	// LeftOut says why they are not in the backup.
 	LeftOut string
-	// Loss is the longest time whose writes the off-site store may lack. It is nil if the store has nothing.
+	// Loss is the longest time whose writes the off-site store may lack. It is nil if the store may have nothing.
 	Loss *int64
 	// Every is the time between two uploads, and 0 if there are none. WAL is set if they are of PostgreSQL's WAL.
 	Every int64
@@ -32,6 +32,8 @@ type Backup struct {
 
 	// sentWAL is set if the volumes are known to have sent WAL.
 	sentWAL bool
+	// rehearsalFailed is set if Loss is nil because the last rehearsal could not restore the volumes.
+	rehearsalFailed bool
 }
 
 // Backups lists the sets that services use and what is in no backup, unless nothing goes to an off-site store.
@@ -49,12 +51,15 @@ func Backups(nodes []swarm.Node, stats api.Stats, now time.Time) []Backup {
 		holderRuns := !s.Status.Stopping && slices.ContainsFunc(nodes, func(n swarm.Node) bool {
 			return n.ID == s.Holder && n.Status.State == swarm.NodeStateReady
 		})
-		c := s.Copy(state.OffSite)
+		c := s.ConfirmedCopy(state.OffSite)
 		c.Following = c.Following && holderRuns && c.Err == ""
 		add := func(volumes []string) {
 			b := backupOf(s, volumes, c, now)
 			b.Node = s.HolderName
 			b.MayBeNewer = !s.HasFinal(state.OffSite) && StoreMayBeNewer(s, nodes)
+			if b.Loss != nil && s.RehearsalFailed && stats.Verification.Err != "" {
+				b.Loss, b.rehearsalFailed = nil, true
+			}
 			if !stats.Restored.IsZero() { // the swarm only reads the store
 				b.Every = 0
 			}
@@ -169,6 +174,8 @@ func (b Backup) LagsBehindWAL() bool { return b.Every > seconds(walLag) }
 // LossText says which writes would be lost, such as "the last 5m".
 func (b Backup) LossText() string {
 	switch {
+	case b.rehearsalFailed:
+		return "perhaps everything, because its last rehearsal has failed"
 	case b.MayBeNewer && b.sentWAL:
 		return "unknown: the store may have newer data and WAL than this restored swarm knows of"
 	case b.MayBeNewer:

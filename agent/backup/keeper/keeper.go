@@ -26,9 +26,9 @@ const (
 	// lookEvery is how often the leader looks for changes, and retryEvery how often it repeats a backup that fails.
 	lookEvery, retryEvery = 10 * time.Second, time.Minute
 	idleEvery             = 24 * time.Hour
-	// checkOwnerEvery is how often a leader without changes asks whether another swarm has taken its place in the
-	// store.
-	checkOwnerEvery = 10 * time.Minute
+	// checkStoreEvery is how often a leader without changes asks whether the store has lost its backup, or another
+	// swarm has taken its place there.
+	checkStoreEvery = 10 * time.Minute
 )
 
 // Cluster is the swarm as a manager sees and changes it (control.Cluster).
@@ -88,7 +88,12 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 	age := now.Sub(b.Last) // negative if the clock was ahead
 	isCurrent := sum == k.saved && age > -retryEvery && age < idleEvery && !lacksList
 	if isCurrent && (b.Err == "" || b.Reasons.Of(b.Err).Code == reason.ForeignBackup) {
-		k.checkOwner(ctx, v, now)
+		if now.Sub(k.checked).Abs() >= checkStoreEvery && !k.noticeLoss(ctx, v, now) {
+			k.checkOwner(ctx, v, now)
+		}
+		return
+	}
+	if k.noticeLoss(ctx, v, now) { // the new backup would hide it
 		return
 	}
 	status := state.BackupStatus{Last: now.UTC().Truncate(time.Second)}
@@ -179,7 +184,7 @@ func fingerprint(v state.View) (sum [sha256.Size]byte) {
 		add(s.ID, s.Version, s.SpecVersion, s.PendingDelete)
 	}
 	for _, s := range v.VolumeSets() {
-		add(s.ID, s.Volumes, s.Holder, s.Epoch, s.Keepers, s.OffSiteSecret, s.Dropped)
+		add(s.ID, s.Volumes, s.Holder, s.Epoch, s.Keepers, s.OffSiteSecret, s.Dropped, s.StoreLosses)
 	}
 	for _, d := range v.Deploys("") { // a restored leader would go on with a deploy that has ended, and might undo it
 		add(d.Key(), d.Outcome)

@@ -36,11 +36,8 @@ func openOwnStore(ctx context.Context, v state.View) (*snapshot.OffSite, error) 
 	return store, nil
 }
 
-// checkOwner records whether a recovery would still restore this swarm, if a check is due.
+// checkOwner records whether a recovery would still restore this swarm.
 func (k *Keeper) checkOwner(ctx context.Context, v state.View, now time.Time) {
-	if now.Sub(k.checked).Abs() < checkOwnerEvery {
-		return
-	}
 	k.checked = now
 
 	b := v.Cluster().Backups

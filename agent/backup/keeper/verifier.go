@@ -185,6 +185,9 @@ func record(ctx context.Context, cluster Cluster, report api.Rehearsal) error {
 		c.Backups.Verification = afterRehearsal(c.Backups.Verification, report, now.UTC().Truncate(time.Second))
 		return state.UpdateBatch(c, now), nil
 	})
+	if err == nil {
+		err = markFailedSets(ctx, cluster, report)
+	}
 	if err != nil {
 		return apierr.Unavailable("record the outcome of the rehearsal: %w", err)
 	}

@@ -71,7 +71,7 @@ func (r *run) arriving(ctx context.Context, lacking map[string]bool) (names []st
 			continue
 		}
 
-		sent := s.Copy(state.OffSite)
+		sent := s.ConfirmedCopy(state.OffSite)
 		key := strings.Join(append([]string{s.ID, sent.Snapshot}, needed...), " ")
 		if _, known := lacking[key]; !known {
 			lacking[key] = sent.Snapshot == "" || r.lacksVolumes(ctx, s, needed)

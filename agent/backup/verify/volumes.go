@@ -27,7 +27,7 @@ func staysOnSite(s *state.VolumeSet) bool {
 
 // partOf returns the part of the report for a set, without a result.
 func partOf(s *state.VolumeSet) api.Part {
-	p := api.Part{Kind: api.PartVolumes, Name: s.Name()}
+	p := api.Part{Kind: api.PartVolumes, Name: s.Name(), Set: s.ID}
 	if s.InPlace {
 		p.Name += " on " + s.HolderName
 	}

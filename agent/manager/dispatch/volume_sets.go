@@ -36,6 +36,14 @@ func (d *Dispatcher) serveVolumeSet(w http.ResponseWriter, r *http.Request) {
 }
 
 func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.VolumeSetReport) error {
+	if v := d.cfg.Store.View(); v.IsNewStoreLoss(node, r) {
+		note := v.NoteStoreLoss(v.VolumeSet(r.Set).OffSiteSecret)
+		err := state.UpdateVolumeSets(ctx, d.cfg.Store, d.cfg.Proposer.Propose, d.cfg.Clock.Now(), note)
+		if err != nil {
+			return rpc.Unavailable(err)
+		}
+	}
+
 	err := state.Transact(ctx, d.cfg.Store, d.cfg.Proposer.Propose, func(v state.View) (state.Batch, error) {
 		old := v.VolumeSet(r.Set)
 		if old == nil {

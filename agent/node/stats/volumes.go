@@ -53,7 +53,7 @@ func (s *snapshot) writeVolumes(w io.Writer) {
 			if set.InPlace { // several nodes have such a set, and each sends it to the same place
 				text = labels("volume", volumes+"@"+name(set.Holder), "node", name(id), "node_id", id)
 			}
-			c := set.Copy(id)
+			c := set.ConfirmedCopy(id)
 			c.WAL = c.UpTo(s.lastHeard(set.Holder))
 			copies = append(copies, series[state.VolumeCopy]{text, c})
 		}

@@ -20,7 +20,7 @@ import (
 // hasOnlyCopy reports whether a keeper stores the only copy of a replicated volume, apart from the holder's own data.
 // An off-site backup counts only if no other node is about to receive a copy.
 func hasOnlyCopy(s *state.VolumeSet, keeper string) bool {
-	hasCopy := func(place string) bool { return s.Copy(place).Snapshot != "" }
+	hasCopy := func(place string) bool { return s.ConfirmedCopy(place).Snapshot != "" }
 	if !s.Policy.Active() || !slices.Contains(s.Keepers, keeper) || !hasCopy(keeper) {
 		return false
 	}
@@ -103,7 +103,7 @@ func onlyCopiesOn(ctx context.Context, c *client.Client, name string) (warnings 
 		return nil
 	}
 	for _, s := range stats.VolumeSets {
-		if hasOnlyCopy(s, id) && s.Copy(state.OffSite).Snapshot == "" {
+		if hasOnlyCopy(s, id) && s.ConfirmedCopy(state.OffSite).Snapshot == "" {
 			warnings = append(warnings, fmt.Sprintf("WARNING: %s: it had the only copy of volume %s, which is "+
 				"unprotected until `meshswarm volume ls` shows another", name, s.Name()))
 		}
