@@ -39,8 +39,9 @@ func restoreCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "restore", Usage: "Restore a volume from a snapshot", ArgsUsage: "VOLUME",
 		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. With --in-place, the " +
-			"volume and the\nothers of its service go back to the snapshot; their present files are saved first. " +
-			"Without either, a lost\nvolume comes back with the others of its service, and the service continues.\n" +
+			"volume and the\nothers of its service go back to the snapshot; their present files are saved first, " +
+			"and the command waits\nuntil the tasks are ready. Without either, a lost volume comes back with the " +
+			"others of its service, and the\nservice continues.\n" +
 			refUsage + "\nA path is restored only where it is missing or empty: otherwise name another directory " +
 			"with --as /DIR.",
 		Flags: []cli.Flag{
@@ -230,7 +231,7 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 		fmt.Fprintf(p.Out, "To undo that: meshswarm volume restore %s --in-place --snapshot %s\n", name,
 			list.Snapshots[i].ID)
 	}
-	return nil
+	return awaitUsers(ctx, p, node, &set)
 }
 
 // chooseAnywhere is choose for a restore in place, which can read both the nodes and the store of --outside.
