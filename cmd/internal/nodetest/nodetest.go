@@ -107,6 +107,9 @@ func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		text = rest
 	}
 	w.Header().Set("Content-Type", "application/json")
+	if strings.HasSuffix(r.URL.Path, "/export") {
+		w.Header().Set(http.TrailerPrefix+api.ResultTrailer, api.ResultOK)
+	}
 	w.WriteHeader(status)
 	io.WriteString(w, text)
 }

@@ -2,7 +2,10 @@ package volume
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"path"
 	"strings"
 	"time"
@@ -11,6 +14,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -24,9 +28,9 @@ func filesCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	var on string
 	return &cli.Command{
-		Name: "files", Usage: "Show the files in a snapshot of a volume", ArgsUsage: "VOLUME [PATH]",
-		Description: "Without --snapshot it shows the newest. PATH is a file or directory, from the volume's root.\n" +
-			refUsage,
+		Name: "files", Usage: "Show the files of a volume, or of a snapshot", ArgsUsage: "VOLUME [PATH]",
+		Description: "Without --snapshot it shows the newest. For a volume without snapshots, such as a fork, it " +
+			"shows the present\nfiles. PATH is a file or directory, from the volume's root.\n" + refUsage,
 		Flags: []cli.Flag{
 			choice.dataDirFlag(),
 			flags.String(&list.Format, "format", command.FormatUsage),
@@ -41,17 +45,14 @@ func filesCommand(p *command.Program) *cli.Command {
 			if err := cmp.Or(command.MinArgs(c, 1), command.MaxArgs(c, 2), notEmpty(c), badRef, badPath); err != nil {
 				return err
 			}
-			ctx := patient(c.Context, p)
-			from, err := choice.choose(ctx, p, r.String())
-			if err != nil {
-				return r.explain(explainNested(ctx, p, choice, r, err))
-			}
+
 			var files []snapshot.Entry
-			if err := from.send(ctx, p, true, r.volume, snapshot.Lister(func(e *snapshot.Entry) {
+			from, err := listFiles(patient(c.Context, p), p, choice, r, func(e *snapshot.Entry) {
 				if snapshot.Within(e.Path, top) {
 					files = append(files, *e)
 				}
-			})); err != nil {
+			})
+			if err != nil {
 				return err
 			}
 			if len(files) == 0 {
@@ -70,7 +71,34 @@ func filesCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// rootHint is for a path that a snapshot lacks, which is often the path that the container sees.
+// listFiles calls visit for each entry of the chosen snapshot, or of the volume itself if the swarm has no snapshots of
+// it. It returns the name of what it has read.
+func listFiles(
+	ctx context.Context, p *command.Program, choice snapshotChoice, r ref, visit snapshot.Lister,
+) (source string, _ error) {
+	from, err := choice.choose(ctx, p, r.String())
+	if err == nil {
+		return from.String(), from.send(ctx, p, true, r.volume, visit)
+	}
+
+	namesSnapshot := choice.id != "" || choice.file != "" || choice.dataDir != ""
+	if namesSnapshot || r.path != "" || api.StatusOf(err) != http.StatusNotFound {
+		return "", r.explain(explainNested(ctx, p, choice, r, err))
+	}
+
+	node, failure := p.Client()
+	if failure != nil {
+		return "", failure
+	}
+	live, failure := findLive(ctx, node, r)
+	if failure != nil {
+		return "", errors.Join(err, failure)
+	}
+	live.quiet = true
+	return "volume " + r.volume, live.send(ctx, p, visit)
+}
+
+// rootHint is for a path that a volume lacks, which is often the path that the container sees.
 func rootHint(volume string) string {
 	return "paths start at the volume's root, without the directory where a task mounts it; `meshswarm volume files " +
 		volume + "` lists them"
@@ -82,6 +110,17 @@ func pathIn(volume, given string) (string, error) {
 		return "", fmt.Errorf("%q is not a path inside the volume", given)
 	}
 	return path.Join(volume, path.Clean(given)), nil
+}
+
+// pathsIn is pathIn for several paths.
+func pathsIn(volume string, given []string) (paths []string, err error) {
+	paths = make([]string, len(given))
+	for i := range given {
+		if paths[i], err = pathIn(volume, given[i]); err != nil {
+			return nil, err
+		}
+	}
+	return paths, nil
 }
 
 // fileRow has the columns of volume files; its methods are the fields of --format.

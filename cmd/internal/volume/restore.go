@@ -278,12 +278,10 @@ func patient(ctx context.Context, p *command.Program) context.Context {
 // exportSnapshot writes a volume in a snapshot as a tar archive: all of it, or only some paths.
 func exportSnapshot(
 	ctx context.Context, p *command.Program, choice snapshotChoice, name string, only []string, to string, quiet bool,
-) (err error) {
-	paths := make([]string, len(only))
-	for i, given := range only {
-		if paths[i], err = pathIn(volumeOf(name), given); err != nil {
-			return err
-		}
+) error {
+	paths, err := pathsIn(volumeOf(name), only)
+	if err != nil {
+		return err
 	}
 	ctx, choice.asTaken = patient(ctx, p), len(paths) > 0
 	from, err := choice.choose(ctx, p, name)
@@ -292,17 +290,14 @@ func exportSnapshot(
 	}
 	from.warnIfEarly(p)
 	return writeArchive(p, to, func(w io.Writer) error {
+		send := func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, from.volume, sink) }
+		if len(paths) > 0 {
+			return writePart(w, name, paths, send)
+		}
+
 		tar := snapshot.NewTarWriter(w, "")
 		defer tar.Close()
-		send := func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, from.volume, sink) }
-		if len(paths) == 0 {
-			return send(tar)
-		}
-		err := snapshot.Extract(paths, send, tar)
-		if errors.Is(err, snapshot.ErrNoPath) {
-			return fmt.Errorf("%w: %s", err, rootHint(name))
-		}
-		return err
+		return send(tar)
 	})
 }
 

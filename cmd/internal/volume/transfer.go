@@ -21,6 +21,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -49,7 +50,7 @@ func exportCommand(p *command.Program) *cli.Command {
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
 			flags.String(&to, "output,o", "File to write (default: standard output)"),
 			choice.offSiteFlag(),
-			flags.List(&paths, "path", "Export only this file or directory of a snapshot, from the volume's root"),
+			flags.List(&paths, "path", "Export only this file or directory, from the volume's root"),
 			flags.Duration(&pause, "pause", "Longest pause of the tasks that write to the volume; 0 for none"),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
 			choice.idFlag(),
@@ -67,8 +68,6 @@ func exportCommand(p *command.Program) *cli.Command {
 				return choice.withSnapshots(c.Context, p, name, on, func(name string) error {
 					return exportSnapshot(c.Context, p, choice, name, paths.GetSlice(), to, quiet)
 				})
-			} else if paths.Len() > 0 {
-				return errors.New("--path is for a snapshot: add --snapshot newest")
 			}
 
 			r, err := parseRef(name, on)
@@ -79,38 +78,17 @@ func exportCommand(p *command.Program) *cli.Command {
 				return errors.New("a path of a machine is exported from a snapshot: add --snapshot newest")
 			}
 
-			name, on = r.volume, r.node
-			if on == "" {
-				has, err := soleNode(c.Context, node, name, "--node")
-				if err != nil {
-					return suggestDataDir(c.Context, node, err)
-				}
-				on = has
-			}
-			var warning string
-			err = writeArchive(p, to, func(w io.Writer) error {
-				m, stop := showProgress(c.Context, p, quiet, name)
-				defer stop()
-				archive, err := api.New(node).ExportVolume(c.Context, on, name, pause)
-				if err != nil {
-					return err
-				}
-				defer archive.Close()
-				if archive.Warning != "" && pause > 0 {
-					return fmt.Errorf("the archive would not be crash-consistent, so a database in it may be damaged: "+
-						"%s. Allow a longer --pause, or stop the stack first; --pause 0 reads the files while they "+
-						"change", archive.Warning)
-				}
-				warning = archive.Warning
-				m.size.Store(archive.Size)
-				_, err = io.Copy(w, io.TeeReader(archive, m))
+			only, err := pathsIn(r.volume, paths.GetSlice())
+			if err != nil {
 				return err
-			})
-			if err == nil && warning != "" {
-				fmt.Fprintf(p.Err, "WARNING: the archive is not crash-consistent, so a database in it may be "+
-					"damaged: %s. Allow a longer --pause, or scale the service to 0 first.\n", warning)
 			}
-			return err
+
+			live, err := findLive(c.Context, node, r)
+			if err != nil {
+				return err
+			}
+			live.pause, live.quiet = pause, quiet
+			return live.export(c.Context, p, only, to)
 		}),
 	}
 }
@@ -129,6 +107,18 @@ func writeArchive(p *command.Program, path string, write func(io.Writer) error) 
 		return fmt.Errorf("%s is not a regular file: name one, or redirect the output", path)
 	}
 	return durable.Write(path, write)
+}
+
+// writePart writes some paths of the volume that send reads as a tar archive.
+func writePart(w io.Writer, volume string, paths []string, send func(snapshot.Sink) error) error {
+	tar := snapshot.NewTarWriter(w, "")
+	defer tar.Close()
+
+	err := snapshot.Extract(paths, send, tar)
+	if errors.Is(err, snapshot.ErrNoPath) {
+		return fmt.Errorf("%w: %s", err, rootHint(volume))
+	}
+	return err
 }
 
 // named returns the volumes with a name on all nodes, and the warnings about nodes that do not answer.
