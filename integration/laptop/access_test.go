@@ -37,6 +37,7 @@ const previewProject = `services:
     environment: {REDIS: ""}
     x-web: ${DOMAIN:-shop.example.org}:8080,http
     volumes: ["data:/data"]
+    x-backup: ${BACKUP:-true}
     stop_grace_period: 0s
     deploy: {update_config: {monitor: 1ms}}
 volumes: {data: {}}
@@ -155,6 +156,7 @@ func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
 	preview(1)
 	wantText(t, laptop.Must(t, "meshswarm web ls; meshswarm stack ps --format '{{.Name}} {{.Node}}' preview-7"),
 		"pr-7.preview.example.org", "preview-7_web.1 node3")
+	wantText(t, laptop.Must(t, "meshswarm service inspect preview-7_web"), `"meshswarm.volumes.backup": "false"`)
 	wantText(t, preview(2), "Removing volume preview-7_data on node3")
 	if left := laptop.Must(t, "meshswarm volume ls -q; meshswarm stack ls"); strings.Contains(left, "preview") {
 		t.Errorf("left of the preview:\n%s", left)
