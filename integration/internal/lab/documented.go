@@ -55,8 +55,12 @@ const onNode = `meshswarm() {
 }
 cd "$DIR" && `
 
+// assignment matches a line that only stores the output of a command in a variable.
+var assignment = regexp.MustCompile(`^\w+=\$\(.*\)\n$`)
+
 // RunCommands runs lines of the manual in a shell, in the lab's directory and as on the machine of node i. It returns
 // their output. A line that fails is repeated: after the loss of managers, the swarm may refuse commands for a moment.
+// Each line has its own shell, in which the earlier lines of the form NAME=$(COMMAND) run again.
 func (l *Lab) RunCommands(t *testing.T, i int, lines string) string {
 	t.Helper()
 	engine := "--docker-host=" + l.Engine
@@ -67,10 +71,11 @@ func (l *Lab) RunCommands(t *testing.T, i int, lines string) string {
 		"MESHSWARM_HOST=" + l.Socket(i)}
 	lines = strings.NewReplacer("\\\n", "", "192.0.2.1", Addr(i), "/var/lib/meshswarm", l.Data(i)).Replace(lines)
 	var all strings.Builder
+	var variables string
 	for line := range strings.Lines(lines) {
 		Eventually(t, time.Minute, line, func() error {
 			began := time.Now()
-			out, err := Command("bash", env, "-o", "pipefail", "-c", onNode+line)
+			out, err := Command("bash", env, "-o", "pipefail", "-c", onNode+variables+line)
 			noteCommand(append(strings.Fields(line), l.Dir), began)
 			if err != nil {
 				return fmt.Errorf("%s %w", out, err)
@@ -78,6 +83,9 @@ func (l *Lab) RunCommands(t *testing.T, i int, lines string) string {
 			all.WriteString(out)
 			return nil
 		})
+		if assignment.MatchString(line) {
+			variables += line
+		}
 	}
 	return all.String()
 }
