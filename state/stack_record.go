@@ -10,4 +10,14 @@ type StackRecord struct {
 	Exceptions map[string]map[string]string `json:"Exceptions,omitempty"`
 	// Noted has a hash of each note that applied to the last deploy, so that the next one does not repeat it.
 	Noted []string `json:"Noted,omitempty"`
+	// Paths has what each project path has become, by a name such as ./data. A path stays after its last mount is gone.
+	Paths map[string]PathRecord `json:"Paths,omitempty"`
+}
+
+// PathRecord is what a project path has become.
+type PathRecord struct {
+	// Kind is a value of x-mount.
+	Kind string `json:"Kind"`
+	// Source is the path on the nodes, if it has stayed a bind mount.
+	Source string `json:"Source,omitempty"`
 }

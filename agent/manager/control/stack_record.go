@@ -1,13 +1,16 @@
 package control
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
@@ -22,6 +25,30 @@ func checkRecord(record *state.StackRecord) error {
 		return apierr.Invalid("a stack's record has at most %d notes", api.MaxNoted)
 	}
 	return nil
+}
+
+// withAllowedPaths returns a record, which may be nil, with the project paths that the swarm stores of it. A command of
+// 0.7 sends none, and keeps the stored ones. A deployer cannot name a new path of the nodes, which an admin's next
+// deploy would mount.
+func (b *Backend) withAllowedPaths(v state.View, stack string, sent *state.StackRecord) *state.StackRecord {
+	if sent == nil {
+		return nil
+	}
+
+	record := *sent
+	stored := pointer.Value(stackdefaults.RecordOf(v.Deploys(stack))).Paths
+	switch {
+	case !feature.CheckoutFiles.At(v.Level()):
+		record.Paths = nil
+	case sent.Paths == nil:
+		record.Paths = stored
+	case b.scope != nil:
+		record.Paths = maps.Clone(sent.Paths)
+		maps.DeleteFunc(record.Paths, func(path string, r state.PathRecord) bool {
+			return r.Source != "" && r != stored[path]
+		})
+	}
+	return &record
 }
 
 // nextRecord returns a stack's record after a deploy. A deploy cannot undo the record: not if its client sends none,

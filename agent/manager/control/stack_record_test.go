@@ -35,6 +35,32 @@ func TestRecordIsNotUndone(t *testing.T) {
 	}
 }
 
+func TestRecordOfPaths(t *testing.T) {
+	type paths = map[string]state.PathRecord
+	bound, sent := state.PathRecord{Kind: "node", Source: "/srv/shop/data"}, state.PathRecord{Kind: "send"}
+	stored := paths{"./data": bound}
+	more := paths{"./data": bound, "./conf": sent, "./etc": {Kind: "node", Source: "/etc"}}
+
+	for name, c := range map[string]struct {
+		level      int
+		scope      *state.Scope
+		sent, want paths
+	}{
+		"an admin":                {level: state.Level, sent: more, want: more},
+		"a deployer":              {state.Level, &state.Scope{}, more, paths{"./data": bound, "./conf": sent}},
+		"a command without paths": {level: state.Level, want: stored},
+		"during an upgrade":       {level: state.Oldest, sent: more},
+	} {
+		v := viewOf(t, &state.Cluster{ID: "c", Level: c.level},
+			&state.Deploy{Stack: "shop", Number: 1, Record: &state.StackRecord{Defaults: 6, Paths: stored}})
+
+		got := (&Backend{scope: c.scope}).withAllowedPaths(v, "shop", &state.StackRecord{Defaults: 6, Paths: c.sent})
+		if d := cmp.Diff(c.want, got.Paths); d != "" {
+			t.Errorf("%s (-want +got):\n%s", name, d)
+		}
+	}
+}
+
 func TestOlderDefaults(t *testing.T) {
 	service := func(stack, habits string) *state.Service {
 		labels := map[string]string{state.LabelStack: stack, state.LabelHabits: habits,

@@ -1,0 +1,5 @@
+package state
+
+func init() {
+	unreleased["deploy Record.Paths"] = "agent/manager/control drops it without feature.CheckoutFiles"
+}
