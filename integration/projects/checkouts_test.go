@@ -51,7 +51,7 @@ func (r *trial) runCheckouts(t *testing.T, on swarm, project string, seed uint64
 	skiptest.Program(t, "git", "git")
 	c := &checkouts{
 		swarm: on, Rand: rand.New(rand.NewPCG(seed, 0)), t: t, project: project, tracked: values{"code": 0},
-		laptops: []values{{"media/first": 0}, {}}, volume: values{}, written: values{},
+		laptops: []values{{"media/first": 0, "data/settings": 0}, {}}, volume: values{}, written: values{},
 	}
 	defer func() {
 		if t.Failed() {
@@ -85,12 +85,13 @@ func (c *checkouts) step(value int) {
 		}
 		c.deploy(laptop, "")
 	case 2: // the laptop runs the project
-		for _, name := range []string{fmt.Sprint("media/", value), fmt.Sprint("data/", value), "data/manifest"} {
+		for _, name := range []string{fmt.Sprint("media/", value), fmt.Sprint("data/", value), "data/app.log"} {
 			laptop[name] = value
 		}
+		laptop["data/settings"] = value
 		c.deploy(laptop, "")
 	case 3:
-		name := []string{fmt.Sprint("media/upload", value), "data/manifest", "dist/cache/pack"}[c.IntN(3)]
+		name := []string{fmt.Sprint("media/upload", value), "data/app.log", "dist/cache/pack"}[c.IntN(3)]
 		c.written[name], c.volume[name], c.previous = value, value, nil
 		script := fmt.Sprintf("cd /app; mkdir -p $(dirname %s); echo value=%d >%[1]s", name, value)
 		c.must(c.exec(c.project, "a", "1", script))
@@ -137,7 +138,8 @@ func (c *checkouts) deploy(ignored values, flag string) {
 		return name == "media/logo" || (flag != "" && !c.isData(name))
 	})
 	for name, value := range ignored {
-		if !c.isData(name) {
+		_, wasSent := before[name]
+		if !c.isData(name) || (wasSent && c.written[name] == 0) {
 			c.volume[name] = value
 		}
 	}

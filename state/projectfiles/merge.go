@@ -3,18 +3,20 @@ package projectfiles
 import (
 	"maps"
 	"slices"
+
+	"github.com/meshswarm/meshswarm/state/caches"
 )
 
 // Merge decides what a seed does to the files of a volume. The node acts on it, and the command shows it in its plan.
 //
-// An entry is added, replaced or removed unless a task has changed it. There are two exceptions: the ignored entries
-// of a group in which tasks have written are left alone (groups.go), and untracked entries stay although a seed lacks
-// them, unless that is on purpose.
+// An entry is added, replaced or removed unless a task has changed it. There are two exceptions: an ignored entry is
+// neither added to nor removed from a group in which tasks have written (groups.go), and untracked entries stay
+// although a seed lacks them, unless that is on purpose.
 type Merge struct {
 	have Contents
 	want Files
-	// groups has those in which tasks have written.
-	groups map[string]*group
+	// written has a file for each area in which tasks have written.
+	written map[area]string
 	// removed and wasRemoved are Terms.Removed of the seed, and of the volume's last one.
 	removed, wasRemoved ShortNames
 }
@@ -24,7 +26,7 @@ func NewMerge(have Contents, want Files) *Merge {
 	m := &Merge{have: have, want: want}
 	m.removed = ParseShortNames(want[Top].Terms.Removed)
 	m.wasRemoved = ParseShortNames(have.Sent[Top].Terms.Removed)
-	m.findGroups()
+	m.findWrites()
 	return m
 }
 
@@ -34,12 +36,14 @@ func (m *Merge) Holds(name string) bool {
 	isNew := sent.Kind == ""
 	isRestored := isNew && m.wasRemoved.Has(name) && !m.removed.Has(name)
 	switch {
-	case isRestored, wanted.Mounted:
+	case m.hasJournal(name):
+		return true
+	case !isNew, isRestored, wanted.Mounted:
 		return false
 	case !m.want.HasOrigins(): // a stored seed of 0.5, or that of an image
-		return m.have.HoldsData && wanted.NeverAdded && isNew
+		return m.have.HoldsData && wanted.NeverAdded
 	}
-	return m.isFrozen(name, wanted)
+	return m.WrittenBeside(name, wanted) != ""
 }
 
 // Keeps reports whether an entry that an earlier deploy has sent stays, although the seed lacks it.
@@ -47,11 +51,15 @@ func (m *Merge) Keeps(name string) bool {
 	sent := m.have.Sent[name]
 	isOfOlderSeed := sent.Origin == ""
 	switch {
-	case sent.IsTracked(), m.want[name].Kind != "":
+	case m.want[name].Kind != "":
+		return false
+	case m.hasJournal(name):
+		return true
+	case sent.IsTracked():
 		return false
 	case !m.want.HasOrigins():
 		return m.have.HoldsData && (sent.Origin != Untracked || sent.Stray)
-	case m.isFrozen(name, sent):
+	case m.WrittenBeside(name, sent) != "":
 		return true
 	case m.removed.Has(name):
 		return false
@@ -66,19 +74,35 @@ func (m *Merge) KeepsFiles() bool {
 	})
 }
 
-// Misses reports whether an entry that Holds is an edit of something that was sent, and is not just a part of a cache.
-func (m *Merge) Misses(name string) bool {
-	wanted, sent := m.want[name], m.have.Sent[name]
-	isEdit := sent.Kind != "" && !sent.SameContent(wanted) && !wanted.Carried
-	return isEdit && cacheAbove(name, wanted.Group) == ""
+// Yields reports whether it is no conflict if a task has changed an entry that differs in the seed, too. The task's
+// version stays in any case.
+func (m *Merge) Yields(name string) bool {
+	e := m.known(name)
+	return e.Carried || IsWrittenByPrograms(name, e.Origin)
+}
+
+// IsWrittenByPrograms reports whether a path is that of a log, a database or a cache, so that a change is no edit. A
+// directory's name counts only for an ignored file, because source code has packages with such names.
+func IsWrittenByPrograms(name string, origin Origin) bool {
+	return caches.IsLog(name) || caches.MayBeDatabase(name) || (origin == Ignored && caches.IsInLogsOrCache(name))
+}
+
+// Journals returns the files in which SQLite keeps the changes that it has not yet written to a database itself.
+func Journals(name string) []string { return []string{name + "-wal", name + "-journal"} }
+
+// hasJournal reports whether a task has changed a database through its journal. Another version would be corrupt.
+func (m *Merge) hasJournal(name string) bool {
+	return slices.ContainsFunc(Journals(name), func(journal string) bool {
+		return m.have.Changed[journal].Size > 0 && m.have.Sent[journal].Kind == ""
+	})
 }
 
 // Changes is the outcome of a merge. All lists are sorted, and have only files and links.
 type Changes struct {
 	Added, Replaced, Removed []string
-	// Held differ in the seed, and are left alone because tasks have written in their group. Missed are the edits
-	// among them, and Causes has a file that a task has written for each of their groups.
-	Held, Missed, Causes []string
+	// Held differ in the seed, and are left alone as the user would expect: they are new in a group in which tasks have
+	// written, or they yield to a task's version.
+	Held []string
 	// Conflicts differ in the seed, and are left alone because a task has changed them, too.
 	Conflicts []string
 	// Leftovers stay although the checkout lacks them, and no task has written them or in their group.
@@ -95,16 +119,6 @@ func (m *Merge) Changes() (c Changes) {
 			*list = append(*list, name)
 		}
 	}
-	for _, name := range c.Held {
-		if !m.Misses(name) {
-			continue
-		}
-		c.Missed = append(c.Missed, name)
-		if g := m.groups[m.want[name].Group]; g != nil && !slices.Contains(c.Causes, g.cause) {
-			c.Causes = append(c.Causes, g.cause)
-		}
-	}
-	slices.Sort(c.Causes)
 	return c
 }
 
@@ -117,7 +131,8 @@ func (m *Merge) listOf(name string, c *Changes) *[]string {
 	case !sent.hasContent() && !wanted.hasContent():
 		return nil
 	case isSame && wanted.Carried, m.Keeps(name):
-		if isChanged || m.isFrozen(name, sent) || m.isFrozen(name, wanted) {
+		isBesideData := m.WrittenBeside(name, sent) != "" || m.WrittenBeside(name, wanted) != ""
+		if isChanged || isBesideData || m.hasJournal(name) {
 			return nil
 		}
 		return &c.Leftovers
@@ -125,7 +140,9 @@ func (m *Merge) listOf(name string, c *Changes) *[]string {
 		return &c.Replaced
 	case isSame, isChanged && found.SameContent(wanted):
 		return nil
-	case wanted.Kind != "" && m.Holds(name) && !(isChanged && m.Misses(name)):
+	case m.hasJournal(name):
+		return &c.Conflicts
+	case wanted.Kind != "" && m.Holds(name), isChanged && m.Yields(name):
 		return &c.Held
 	case isChanged:
 		return &c.Conflicts

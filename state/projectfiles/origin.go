@@ -26,11 +26,12 @@ const (
 type Marks struct {
 	Origin Origin `json:"origin,omitempty"`
 	// Group is set if a .gitignore lists the entry, or a directory above it. It is a directory, a slash, and a pattern
-	// for the names in that directory: ./dist or media/*. The ignored entries of a group arrive together or not at all.
+	// for the names in that directory: ./dist or media/*. A group in which tasks have written gets no new entries.
 	Group string `json:"group,omitempty"`
 	// Carried is set for a leftover: the checkout lacked it, so it was taken from the version before.
 	Carried bool `json:"carried,omitempty"`
-	// Mounted is set if something is mounted from the entry or on it, so that the volume needs it in any case.
+	// Mounted is set if the volume gets the entry although tasks have written in its group, usually because something
+	// is mounted from it or on it.
 	Mounted bool `json:"mounted,omitempty"`
 	// NeverAdded is all that a stored seed of 0.5 says. It marks what git ignores, and the names of databases.
 	NeverAdded bool `json:"never_added,omitempty"`

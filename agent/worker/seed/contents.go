@@ -33,6 +33,10 @@ func (m *merge) contents(dir string) (projectfiles.Contents, error) {
 			return projectfiles.Contents{}, err
 		}
 	}
+	if m.Changed {
+		m.findJournals(found)
+	}
+
 	for name, e := range found {
 		if e.Kind == File && m.hasKnownSize(name, e.Size) {
 			var err error
@@ -50,4 +54,22 @@ func (m *merge) contents(dir string) (projectfiles.Contents, error) {
 	c := m.Record.Contents(found)
 	c.HoldsData = m.Changed
 	return c, nil
+}
+
+// findJournals adds to found the journals of the files that the update would add, replace or remove.
+func (m *merge) findJournals(found Files) {
+	all := maps.Clone(m.Seed)
+	maps.Copy(all, m.Record.Files)
+	for name, e := range all {
+		if e.Kind != File || m.Record.Files[name].SameContent(m.Seed[name]) {
+			continue
+		}
+
+		for _, journal := range projectfiles.Journals(name) {
+			there, _ := m.look(journal) // the name may be too long for a file
+			if there.Kind == File && m.Record.Files[journal].Kind == "" {
+				found[journal] = there
+			}
+		}
+	}
 }

@@ -62,9 +62,12 @@ func TestGroups(t *testing.T) {
 		"a build beside uploads": {
 			"out/index=1 media/a=1", "media/up=t", "out/index=2 out/js/2=2 media/a=1 media/b=2",
 			"out/index=2 out/js/2=2 media/a=1 media/up=t", ""},
-		"a store stays whole": {
-			"out/manifest=1 out/1=1", "out/t=t", "out/manifest=2 out/2=2", "out/manifest=1 out/1=1 out/t=t",
-			"out/manifest"},
+		"an edit beside a task's file": {
+			"out/settings=1 out/1=1", "out/t=t", "out/settings=2 out/2=2", "out/settings=2 out/1=1 out/t=t", ""},
+		"an edit of a task's file": {"out/a=1", "out/a=t", "out/a=2", "out/a=t", "out/a"},
+		"a log is no conflict":     {"a.log=1", "a.log=t", "a.log=2", "a.log=t", ""},
+		"a database with a journal": {
+			"a=1 b=1 c=1", "a-wal=t b-journal=t", "a=2 c=2", "a=1 a-wal=t b=1 b-journal=t c=2", ""},
 		"a store that the laptop has begun later": {"", "out/wal/t=t", "out/wal/1=2 out/meta=2", "out/wal/t=t", ""},
 		"a tracked file in it": {
 			"media/a=1", "media/up=t", "media/a=1 media/forced=2", "media/a=1 media/forced=2 media/up=t", ""},
@@ -76,12 +79,9 @@ func TestGroups(t *testing.T) {
 		"a cache by name": {
 			"out/a=1 out/.cache/c=1", "out/.cache/c=t", "out/a=1 out/b=2 out/.cache/c=2 out/.cache/d=2",
 			"out/a=1 out/b=2 out/.cache/c=t", ""},
-		"a cache by the edits around it": {
+		"a cache that only tasks have": {
 			"out/index=1", "out/tmp/x/t=t", "out/index=2 out/js/2=2 out/tmp/y=2",
 			"out/index=2 out/js/2=2 out/tmp/x/t=t", ""},
-		"a write in the build itself": {
-			"out/index=1 out/js/a=1", "out/js/t=t", "out/index=2 out/js/a=2", "out/index=1 out/js/a=1 out/js/t=t",
-			"out/index out/js/a"},
 		"an empty directory is no data": {
 			"out/a=1", "out/tmp/", "out/a=1 out/b=2", "out/a=1 out/b=2 out/tmp/", ""},
 		"a rollback removes what came later": {"out/a=1 loose=1", "up=t", "", "up=t", ""},
@@ -186,7 +186,7 @@ func TestEmptyDirectoriesAreNoFiles(t *testing.T) {
 func TestUpdateFollowsPlan(t *testing.T) {
 	names := rapid.SampledFrom([]string{
 		"a", "loose", "a.log", "b.log", "out/a", "out/forced", "out/d/a", "out/d/b", "out/cache/a",
-		"media/a", "media/d/a",
+		"media/a", "media/d/a", "a-wal",
 	})
 	edit := func(t *rapid.T, files tree, contents ...string) {
 		for range rapid.IntRange(0, 4).Draw(t, "edits") {

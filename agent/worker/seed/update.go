@@ -55,8 +55,8 @@ type Result struct {
 	// Files and Offered replace the whole Record.
 	Files   Files `json:"files"`
 	Offered Files `json:"offered,omitempty"`
-	// Conflicts are the paths that differ in the seed, and were left alone because a task had changed them, too, or
-	// had written in their group.
+	// Conflicts are the paths that differ in the seed, and were left alone because a task had changed them, too.
+	// Logs, databases and caches do not count.
 	Conflicts []string `json:"conflicts,omitempty"`
 }
 
@@ -285,21 +285,22 @@ func (m *merge) leave(name string) {
 	}
 }
 
-// hold records that an entry is left alone because of its group.
+// hold records that an entry is left alone because of what tasks have written beside it.
 func (m *merge) hold(name string) {
 	sent, wanted := m.have.Sent[name], m.Seed[name]
 	if sent.Kind != "" {
 		m.result.Files[name] = sent
-	}
-	if m.rules.Misses(name) {
-		m.conflict(name)
 	}
 	if wanted.Kind == File && wanted.Origin != "" && !sent.SameContent(wanted) {
 		m.result.Offered[name] = wanted
 	}
 }
 
-func (m *merge) conflict(name string) { m.result.Conflicts = append(m.result.Conflicts, name) }
+func (m *merge) conflict(name string) {
+	if !m.rules.Yields(name) {
+		m.result.Conflicts = append(m.result.Conflicts, name)
+	}
+}
 
 // keep records an entry that already has the seed's content, and updates its metadata.
 func (m *merge) keep(name string, found Entry) error {

@@ -89,7 +89,7 @@ func boundFiles(labels map[string]string) map[string]string {
 // there. A database or a log that tasks can write to never counts.
 func (a *adapter) digestOf(p *place) string {
 	var lines []string
-	if !a.isWritten(p) || (isFile(p.Source) && !isData(p.Source)) {
+	if !a.isWritten(p) || (isFile(p.Source) && !isLogOrDatabase(p.Source)) {
 		lines = a.describeFiles(p.Source)
 	}
 	if lines == nil {
@@ -100,10 +100,6 @@ func (a *adapter) digestOf(p *place) string {
 	}
 	sum := sha256.Sum256([]byte(strings.Join(lines, "\n")))
 	return fmt.Sprintf("%.6x", sum[:])
-}
-
-func isData(file string) bool {
-	return filepath.Ext(file) == ".log" || looksLikeDatabase(file) || isDatabase(file)
 }
 
 // describeFiles returns a line for each entry of a path, or nil if it is large, or cannot be read. Everybody who sees
@@ -138,7 +134,7 @@ func (a *adapter) describeTracked(source string) (lines []string) {
 			continue
 		}
 		info, err := os.Stat(file)
-		if err != nil || !info.Mode().IsRegular() || isData(file) {
+		if err != nil || !info.Mode().IsRegular() || isLogOrDatabase(file) {
 			continue
 		}
 		content := cmp.Or(strings.Join(a.describeFiles(file), ""), sizeAndTime(info))

@@ -13,20 +13,12 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/caches"
 )
 
 // A bind mount's data stays behind when its path is renamed, or is deployed from another checkout. That stops the
 // deploy. But CI may deploy source code from a new checkout each time, and leaves caches and builds behind.
-
-var (
-	// keptDirectory matches the directories in which applications keep what their users give them.
-	keptDirectory = lazyregexp.New(`/(uploads?|media|data|storage)/`)
-	// derivedPath matches what a build or a program makes anew.
-	derivedPath = lazyregexp.New(
-		`/(node_modules|vendor|\.?venv|__pycache__|\.?cache|framework|dist|build|static|logs?|tmp)/|\.log$`)
-)
 
 // boundSource returns the path on the nodes of a place that stays a bind mount.
 func (p *place) boundSource() string {
@@ -105,8 +97,8 @@ func isBlank(source string) bool {
 	return isMissing(source) || !hasFiles(source)
 }
 
-// lackedData returns a name in the local path old that tasks seem to have written and next lacks, or "". If next is
-// blank, that is anything which git does not track. Otherwise it has to look like data.
+// lackedData returns a name in the local path old that git does not track and next lacks, or "". Known caches count
+// only if next is blank.
 func (a *adapter) lackedData(b compose.Bind, old, next string) (found string) {
 	top, root := filepath.Dir(old), old
 	if isDir(old) {
@@ -121,7 +113,8 @@ func (a *adapter) lackedData(b compose.Bind, old, next string) (found string) {
 		}
 
 		name, _ := filepath.Rel(old, file) // it is inside
-		counterpart, inProject := filepath.Join(next, name), "/"+path.Join(b.Path, filepath.ToSlash(name))
+		counterpart := filepath.Join(next, name)
+		inProject := path.Join(b.Path, filepath.ToSlash(name))
 		if d.IsDir() {
 			inProject += "/"
 		}
@@ -129,7 +122,7 @@ func (a *adapter) lackedData(b compose.Bind, old, next string) (found string) {
 		hasOwnMount := name != "." && slices.ContainsFunc(a.Binds, func(o compose.Bind) bool {
 			return o.Source == file || o.Source == counterpart
 		})
-		isSkipped := hasOwnMount || litter(d.Name()) || (!takesAll && derivedPath.MatchString(inProject))
+		isSkipped := hasOwnMount || litter(d.Name()) || (!takesAll && caches.IsDerived(inProject))
 		isLacked := false
 		switch {
 		case isSkipped && d.IsDir():
@@ -141,7 +134,7 @@ func (a *adapter) lackedData(b compose.Bind, old, next string) (found string) {
 			isLacked = name != "." || !isBlank(file)
 		case isMissing(counterpart):
 			isWritten := r != nil || isNewer(d, deployed) // without git, it may be a file of the last release
-			isLacked = isData(file) || (isWritten && keptDirectory.MatchString(inProject))
+			isLacked = isWritten || isLogOrDatabase(file)
 		}
 
 		if isLacked {

@@ -26,6 +26,7 @@ func TestDataOfBindMounts(t *testing.T) {
 		"with a placeholder":       {"+data/.gitkeep data/x=1", data, "+data/.gitkeep", data, "&& cp -a "},
 		"with a tracked file":      {"+data/a=1 data/x=1", data, "+data/a=1", data, "move x " + some},
 		"a database in the source": {"+a db.sqlite3=1", source, "+a", source, "move db.sqlite3 " + some},
+		"uploads of any name":      {"+a q7/x=1", source, "+a", source, "move q7/x " + some},
 		"source and caches": {
 			"+a +data/gone=1 a.pyc=1 data/a.log=1 node_modules/data/x=1 build/media/x=1", source, "+a", source, "",
 		},

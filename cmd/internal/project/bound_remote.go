@@ -134,7 +134,7 @@ func (a *adapter) ownFiles(p *place) (files []ownFile) {
 	for _, file := range paths {
 		name := filepath.Base(file)
 		isNoContent := litter(name) || slices.Contains(placeholders, name) || composeFile.MatchString(name)
-		if !isInside(p.Source, file) || isNoContent || isData(file) || (!o.tracks(file) && o.ignores(file)) {
+		if !isInside(p.Source, file) || isNoContent || isLogOrDatabase(file) || (!o.tracks(file) && o.ignores(file)) {
 			continue
 		}
 

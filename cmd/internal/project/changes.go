@@ -33,7 +33,7 @@ type FileChanges struct {
 	Unknown bool
 	// Refusal stops a deploy of the services that mount the path, because a change cannot arrive.
 	Refusal error
-	// Warnings name what a rollback cannot restore.
+	// Warnings name what does not arrive although the command goes on, such as what a rollback cannot restore.
 	Warnings []string
 }
 
@@ -45,8 +45,7 @@ func newFileChanges(root string, c projectfiles.Changes, isFile bool) FileChange
 	}
 	f.Changes = projectfiles.Changes{
 		Added: inProject(root, c.Added), Replaced: inProject(root, c.Replaced), Removed: inProject(root, c.Removed),
-		Held: inProject(root, c.Held), Missed: inProject(root, c.Missed), Causes: inProject(root, c.Causes),
-		Conflicts: inProject(root, c.Conflicts), Leftovers: inProject(root, c.Leftovers),
+		Held: inProject(root, c.Held), Conflicts: inProject(root, c.Conflicts), Leftovers: inProject(root, c.Leftovers),
 	}
 	return f
 }
@@ -156,12 +155,11 @@ func (s *Swarm) restoreSeed(m mount.Mount, from, to *swarm.SecretReference) File
 
 // rollbackWarnings names the files that stay. They refuse no rollback, which is the way out of an outage.
 func rollbackWarnings(f FileChanges) []string {
-	stay := slices.Concat(f.Conflicts, f.Missed)
-	if len(stay) == 0 {
+	if len(f.Conflicts) == 0 {
 		return nil
 	}
 	return []string{fmt.Sprintf("this rollback does not restore %s, because tasks have written there; `meshswarm cp` "+
-		"replaces such files", List(stay))}
+		"replaces such files", List(f.Conflicts))}
 }
 
 // secret returns the stack's secret with a name. It is zero if there is none.

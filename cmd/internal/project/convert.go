@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"path/filepath"
 	"slices"
 
 	"github.com/docker/docker/api/types/mount"
@@ -41,6 +42,8 @@ type Report struct {
 	Adopts []string
 	// NewDevices has the services that get devices by stackdefaults.Devices, or would if their stack had that default.
 	NewDevices []string
+	// Paths has what has become of each path, for the stack's record.
+	Paths map[string]state.PathRecord
 	// Written has the seeded volumes in which tasks have written. The nodes know that sooner than the managers.
 	Written []string
 }
@@ -104,6 +107,7 @@ func Adapt(p *compose.Project, s *Swarm) (Report, error) {
 		}
 	}
 	a.recordBinds()
+	a.recordPaths()
 	for _, n := range s.Nodes {
 		for volume, changed := range n.ChangedFiles {
 			if len(changed) > 0 {
@@ -231,7 +235,7 @@ func (a *adapter) keep(p *place) {
 			"any node, write %s", line(p.Bind, a.likely(p)))
 		return
 	}
-	why := "a deployed service mounts it"
+	why := "an earlier deploy has mounted it"
 	if n := a.swarm.nodeWithPath(p.Source); n != nil {
 		why = "node " + n.name() + " has it"
 	}
@@ -279,7 +283,7 @@ func (a *adapter) mountVolume(p *place) {
 
 	switch {
 	case p.withheld != nil:
-		a.reportWithheld(p, p.Path, p.withheld)
+		a.reportWithheld(p, p.Path, p.withheld, func(name string) string { return filepath.Join(p.Source, name) })
 	case p.root == p.Path && a.Machine.Remote && isDirWithFiles(p.Source):
 		a.explain("skip", p.Path, "your files are not sent to volume %s: `meshswarm cp` adds to it; to get your edits "+
 			"there, write %s", name, line(p.Bind, compose.MountCopy))

@@ -2,6 +2,7 @@ package project
 
 import (
 	"path"
+	"path/filepath"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/state/projectfiles"
@@ -51,6 +52,7 @@ func (a *adapter) startsReceiving(p *place) bool {
 	t.origins = a.originsOf(p.Source)
 	t.origins.trackedOnly = true
 	t.origins.doubtsNew = !a.isEmpty(volume)
+	t.origins.sendsDatabases = a.sendsDatabases(p, volume) && !a.wasImported(volume)
 	t.isHidden = func(name string) bool {
 		return slices.ContainsFunc(a.places, func(o *place) bool {
 			isApart := o.As != "" || a.existingRoot(o.Path) == o.Path
@@ -64,6 +66,10 @@ func (a *adapter) startsReceiving(p *place) bool {
 	isContent := func(e entry) bool { return e.hash != "" && !slices.Contains(placeholders, path.Base(e.Name)) }
 	if slices.ContainsFunc(t.entries, isContent) {
 		return true
+	}
+
+	if !a.wasImported(volume) {
+		a.reportTrackedDatabases(p, p.Path, t, func(name string) string { return filepath.Join(p.Source, name) })
 	}
 
 	// An import has brought the files that were there then. Only git can tell that others are meant to arrive, too.

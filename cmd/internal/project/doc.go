@@ -4,7 +4,9 @@
 // its mounts.
 //
 //	nodes.go, local.go             what the swarm has, and what this machine has
-//	decide.go, contested.go        what x-mount, earlier deploys and the nodes' disks demand for each path
+//	decide.go                      what x-mount, earlier deploys and the nodes' disks demand for each path
+//	recorded.go                    the stack's record of those decisions; the label that tells the backup of them
+//	inference.go, contested.go     the earlier decision about a path that has no record
 //	rules.go                       what becomes of a path otherwise
 //	convert.go, names.go           changing the specs; the names of volumes and secrets
 //	abandoned.go                   the volumes with data that a deploy would stop mounting
@@ -18,9 +20,9 @@
 //	seed_version.go, versions.go   whether a volume needs a new seed; the versions that the swarm has
 //	leftovers.go                   the untracked files that a new seed takes over from the one before
 //	changes.go                     what a deploy or rollback does to the files, for its plan
-//	refusals.go                    the changes that cannot arrive in a volume
+//	refusals.go, conflicts.go      the changes that cannot arrive in a volume; ways_out.go has the remedies
+//	databases.go                   which databases are sent
 //	bound.go, bound_remote.go      edits to paths that stay bind mounts: on the node, and elsewhere
-//	recorded.go                    the label that tells the backup of them
 //	upload.go                      packing them, into a secret or an image (package checkout)
 //	binds.go                       the nodes to which bind mounts restrict a service
 //	obstacles.go, capabilities.go  what no node could start; what a node grants for a bind mount

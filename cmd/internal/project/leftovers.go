@@ -31,8 +31,10 @@ type succession struct {
 	source string
 	// lacksPath is set if the checkout has nothing at source.
 	lacksPath bool
-	last      version
-	have      projectfiles.Contents
+	// predatesRecord is adapter.predatesRecord.
+	predatesRecord bool
+	last           version
+	have           projectfiles.Contents
 	// holder is the node that has reported have, or nil.
 	holder *Node
 	// carried has the entries of last that the seed takes over, each after its directory.

@@ -109,25 +109,14 @@ var stories = map[string]func(s *site){
 			"uploads/theirs=t")
 		s.expectPlan("Held:[./p/uploads/more]", "Warnings:[]")
 	},
-	"an ignored file arrives once no task's file is beside it": func(s *site) {
-		const second = ignoresDist + "dist/index=2 dist/assets/2=2"
-		s.deploy(ignoresDist + "dist/index=1 dist/assets/1=1")
-		s.write("dist/stats=t")
-		s.deploy(second)
-		s.expect("dist/assets/1=1 dist/index=1 dist/stats=t")
-		s.deployUnchanged(second)
-		s.expectPlan("Missed:[./p/dist/index] Causes:[./p/dist/stats]")
-		s.write("-dist/stats")
-		s.deploy(second)
-		s.expect("dist/assets/1=1 dist/assets/2=2 dist/index=2")
-		s.deployUnchanged(second)
-	},
-	"or once git tracks it": func(s *site) {
-		s.deploy(ignoresDist + "dist/settings=1")
+	"a new ignored file arrives once git tracks it": func(s *site) {
+		s.deploy(ignoresDist + "dist/a=1")
 		s.write("dist/state=t")
-		s.deploy(ignoresDist + "dist/settings=2")
-		s.deploy(ignoresDist + "+dist/settings=2")
-		s.expect("dist/settings=2 dist/state=t")
+		s.deploy(ignoresDist + "dist/a=1 dist/settings=2")
+		s.deployUnchanged(ignoresDist + "dist/a=1 dist/settings=2")
+		s.expect("dist/a=1 dist/state=t")
+		s.deploy(ignoresDist + "dist/a=1 +dist/settings=2")
+		s.expect("dist/a=1 dist/settings=2 dist/state=t")
 	},
 	"a repository that ignores the whole project is not its own": func(s *site) {
 		for _, content := range []string{"1", "2"} {
@@ -160,7 +149,7 @@ var stories = map[string]func(s *site){
 		s.write("data=t")
 		s.deploy("+.gitkeep +rule=1 tmp/segment=1")
 		s.deploy("+.gitkeep +rule=2 tmp/segment=1")
-		s.deploy(".gitkeep rule=3 segment=1")
+		s.deploy(".gitkeep rule=3 tmp/segment=1")
 		s.expect("data=t rule=3")
 		s.readOnly = true
 		s.deploy("+rule=4")
@@ -170,7 +159,8 @@ var stories = map[string]func(s *site){
 	"without git it receives nothing once it has data": func(s *site) {
 		s.deploy(".gitkeep")
 		s.write("data=t")
-		s.deployUnchanged(".gitkeep segment=1")
+		s.refuses(s.newCheckout(".gitkeep segment=1"), "./p/segment", ".gitignore")
+		s.deployUnchanged("../.gitignore=segment .gitkeep segment=1")
 	},
 	"it is sent if it is read-only and still empty": func(s *site) {
 		s.deploy("+.gitkeep")
@@ -251,9 +241,9 @@ func (m *checkoutsModel) step(value string) {
 		laptop["dist/index"], laptop["dist/assets/"+value], laptop["dist/cache/pack"] = value, value, value
 		m.deployCheckout(laptop)
 	case 2: // it runs the project
-		laptop["media/"+value], laptop["data/segment"+value], laptop["data/manifest"] = value, value, value
+		laptop["media/"+value], laptop["data/segment"+value], laptop["data/app.log"] = value, value, value
 	case 3, 4:
-		name := []string{"media/upload" + value, "data/manifest", "dist/cache/pack", "session"}[m.IntN(4)]
+		name := []string{"media/upload" + value, "data/app.log", "dist/cache/pack", "session"}[m.IntN(4)]
 		m.written[name] = "task" + value
 		m.write(name + "=task" + value)
 	case 5:
@@ -305,6 +295,8 @@ func (m *checkoutsModel) deployCheckout(untracked map[string]string) {
 			continue
 		case isTrackedInModel(name):
 			want = m.tracked[name]
+		case before[name] != "" && untracked[name] != "":
+			want = untracked[name]
 		case m.hasData(name):
 		case untracked[name] != "", m.removes:
 			want = untracked[name]

@@ -75,9 +75,6 @@ func looksLikeFile(source, target string) bool {
 	return fileType.MatchString(name) || likeCaddyfile || sameExtension
 }
 
-// dataFile matches the names of files that programs keep their data in.
-var dataFile = lazyregexp.New(`^(PG_VERSION|ibdata1|WiredTiger|acme\.json)$|\.(rdb|aof|sqlite3?)$`)
-
 var errLink = errors.New("is a link that leads")
 
 // emptyArchive returns the archive of an empty directory.

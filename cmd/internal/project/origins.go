@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/meshswarm/meshswarm/state/caches"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
@@ -20,6 +21,12 @@ type origins struct {
 	// trackedOnly leaves out all that is not tracked. If doubtsNew is set, too, a project without git tracks only
 	// what is in before.
 	trackedOnly, doubtsNew bool
+	// sendsDatabases is set if the databases that git tracks are sent.
+	sendsDatabases bool
+	// written has what tasks have changed in the volume.
+	written projectfiles.Files
+	// keptApart has the paths whose ignored files are left out, because the user has made them plain volumes.
+	keptApart []string
 	// withheld has the files that are left out although git does not ignore them.
 	withheld []string
 	// groups has those of before, once hasGroup was called.
@@ -51,8 +58,7 @@ func (o *origins) of(at position, kind fs.FileMode) projectfiles.Marks {
 		return projectfiles.Marks{Origin: projectfiles.Tracked}
 	}
 	marks := projectfiles.Marks{Origin: o.origin(at, kind), Group: at.group}
-	mayBeData := marks.Origin == projectfiles.Untracked || o.repository == nil || at.isMounted
-	if mayBeData && at.group == "" && !kind.IsDir() && looksLikeDatabase(at.file) {
+	if !o.tracks(at.file) && at.group == "" && !kind.IsDir() && caches.MayBeDatabase(at.name) {
 		marks = projectfiles.Marks{Origin: projectfiles.Ignored, Group: path.Dir(at.name) + "/*"}
 	}
 	return marks
@@ -104,9 +110,12 @@ func (o *origins) hasGroup(group string) bool {
 	return o.groups[group]
 }
 
-// leavesOut reports whether an entry is not sent, because the volume receives only tracked files.
+// leavesOut reports whether an entry is not sent, because the volume does not receive files of its origin there.
 func (o *origins) leavesOut(at position, kind fs.FileMode, origin projectfiles.Origin) bool {
-	if !o.trackedOnly || origin == projectfiles.Tracked {
+	isWithheld := o.trackedOnly && origin != projectfiles.Tracked
+	isIgnored := origin == projectfiles.Ignored || (at.isMounted && !kind.IsDir() && o.ignores(at.file))
+	isApart := slices.ContainsFunc(o.keptApart, func(dir string) bool { return isInside(dir, at.file) })
+	if !isWithheld && !(isIgnored && isApart) {
 		return false
 	}
 	return !kind.IsDir() || !o.tracks(at.file) // an ignored directory may have a file that is not
@@ -120,7 +129,7 @@ func (t *tree) withhold(at position, info fs.FileInfo, origin projectfiles.Origi
 		sent := len(t.entries)
 		_ = t.addDirectory(at) // what cannot be read is a program's data
 		t.entries = t.entries[:sent]
-	case info.Mode().IsRegular() && !isData(at.file):
+	case info.Mode().IsRegular() && !isLogOrDatabase(at.file) && !caches.IsInLogsOrCache(at.name):
 		t.origins.withheld = append(t.origins.withheld, at.name)
 	}
 }

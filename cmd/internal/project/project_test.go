@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,6 +46,8 @@ type deploy struct {
 	today bool
 	// of04 leaves the services as 0.4 has stored them: without habits, and with plain archives.
 	of04 bool
+	// paths is the stack's record, to which the deploy adds. Without it, the deploy has to infer the earlier decisions.
+	paths map[string]state.PathRecord
 	// changed are the files that tasks have changed, as VOLUME/NAME.
 	changed string
 	system  string
@@ -86,6 +89,7 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
 	}
+	s.Level, s.Paths = state.Level, d.paths
 	s.updated = map[string]time.Time{"s_a": d.updated}
 	if d.running != nil {
 		s.OpenTask = func(string) (TaskFiles, error) { return d.running, nil }
@@ -174,6 +178,9 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 		lines = append(lines, "error: "+err.Error())
 	} else {
 		lines = append(lines, describe(t, stack)...)
+		if d.paths != nil && !d.of04 {
+			maps.Copy(d.paths, report.Paths)
+		}
 		wasOf04 := deployed != nil && !state.HabitPeers.In(deployed.Services[0].Spec.Labels)
 		for _, s := range stack.Services {
 			if d.of04 {
@@ -308,8 +315,6 @@ var adaptations = map[string]adaptation{
 		now: deploy{services: a("'./data:/d'") + b("'./data:/e'")}, want: []string{"/shop/data@/d;", "/shop/data@/e;"}},
 	"also below it": {before: deploy{has: "$DIR/data", services: a("'./data:/d'")},
 		now: deploy{services: a("'./data:/d'") + b("'./data/up:/u'")}, want: []string{"001/shop/data/up@/u;"}},
-	"but not for another service": {before: deploy{has: "$DIR/data", services: a("'./data:/d'")},
-		now: deploy{services: a("") + b("'./data:/d'")}, want: []string{"error:", "this path of another checkout"}},
 	"a volume gets its name": {before: deploy{services: a("'./own:/d'")},
 		now: deploy{services: a("'./own:/d'") + b("'own:/x'"), declares: "own"}, want: []string{"error:", "s_own"}},
 	"files in a volume": {before: deploy{services: a("'./data:/d'")},
@@ -421,7 +426,16 @@ func TestAdaptations(t *testing.T) {
 	}
 }
 
+// check runs a case with a record of the paths, and without one.
 func (c adaptation) check(t *testing.T) {
+	t.Run("inferred", c.run)
+
+	c.before.paths = map[string]state.PathRecord{}
+	c.now.paths = c.before.paths
+	t.Run("recorded", c.run)
+}
+
+func (c adaptation) run(t *testing.T) {
 	var deployed *compose.Stack
 	if c.before.services != "" {
 		deployed, _ = c.before.run(t, nil)

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The two ways out of a conflict.
@@ -61,8 +62,8 @@ func TestWaysOutOfConflicts(t *testing.T) {
 		"ignored settings": {
 			ignoresEnv + ".env=1", ".env=key", ignoresEnv + ".env=22", "./p/.env", ".env=key", ".env=22"},
 		"a build beside a task's file": {
-			firstBuild, "dist/stats=t", ignoresDist + "dist/index.html=22 dist/2.js=2", "./p/dist/index.html",
-			"dist/1.js=1 dist/index.html=1 dist/stats=t", "dist/1.js=1 dist/2.js=2 dist/index.html=22 dist/stats=t"},
+			firstBuild, "dist/stats=t", ignoresDist + "dist/index.html=2.js dist/2.js=2", "./p/dist/index.html",
+			"dist/1.js=1 dist/index.html=1 dist/stats=t", "dist/1.js=1 dist/2.js=2 dist/index.html=2.js dist/stats=t"},
 	} {
 		for way, want := range map[string]string{fetch: c.fetched, overwrite: c.overwritten} {
 			for node, hashesLittle := range map[string]bool{"hashes": false, "sizes": true} {
@@ -173,17 +174,13 @@ var refusals = map[string]func(s *site){
 		s.deploy(ignoresDist + "uploads/")
 		s.expect("")
 	},
-	"a laptop runs the project": func(s *site) {
-		const own = ignoresDist + "app.log=X uploads/index.html=X uploads/a.png=X +settings=1"
-		s.deploy(strings.ReplaceAll(own, "X", "1"))
-		s.write("app.log=task uploads/a.png=task settings=key")
-		s.deploy(strings.ReplaceAll(own, "X", "22") + " +app=2")
-		s.expect("app=2 app.log=task settings=key uploads/a.png=task uploads/index.html=1")
-	},
-	"also without git, once it has a .gitignore": func(s *site) {
+	"each machine has its own state, without git": func(s *site) {
 		s.deploy("state=1")
 		s.write("state=task")
 		s.refuses(s.newCheckout("state=22"), "list it in .gitignore")
+		s.refuses(s.newCheckout(".gitignore=state state=22"), "source: ./p, target: /p, x-mount: volume")
+
+		s.more = "{type: bind, source: ./p, target: /q, x-mount: volume}"
 		s.deploy(".gitignore=state state=22")
 		s.expect("state=task")
 	},
@@ -193,6 +190,8 @@ var refusals = map[string]func(s *site){
 		s.refuses(s.newCheckout("+.gitkeep logo.png=1"), "./p/logo.png", "`git add`")
 
 		s.imported = true
+		s.refuses(s.newCheckout("+.gitkeep logo.png=1"), "./p/logo.png", "`git add`")
+		s.updated = time.Now().Add(time.Hour)
 		s.deployUnchanged("+.gitkeep logo.png=1")
 	},
 	"settings without git, beside a task's data": func(s *site) {

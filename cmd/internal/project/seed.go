@@ -135,6 +135,7 @@ func (a *adapter) newSuccession(p *place) (*succession, error) {
 	}
 	_, exists := a.volumes[volume]
 	s.lacksPath = exists && isMissing(s.source)
+	s.predatesRecord = a.predatesRecord(p, volume)
 
 	wasFile := a.seeded[volume] == state.SeededFile
 	if exists && !s.lacksPath && p.root == p.Path && wasFile != isFile(s.source) {
@@ -195,7 +196,21 @@ func (a *adapter) originsFor(p *place, s *succession) (_ *origins, err error) {
 	startedEmpty := o.before[projectfiles.Top].Terms.TrackedOnly || slices.Contains(a.startedEmpty, volume)
 	o.trackedOnly = startedEmpty && !wantsAll
 	o.doubtsNew = o.trackedOnly && !a.isEmpty(volume)
+	o.sendsDatabases = a.sendsDatabases(p, volume)
+	o.written = s.have.Changed
+	o.keptApart = a.plainPathsIn(p.root)
 	return o, nil
+}
+
+// plainPathsIn returns the sources of the mounts that have `x-mount: volume`, but are in the seeded volume of root.
+func (a *adapter) plainPathsIn(root string) (sources []string) {
+	for _, b := range a.Binds {
+		isInVolume := slices.ContainsFunc(a.places, func(p *place) bool { return p.Path == b.Path && p.root == root })
+		if b.As == compose.MountVolume && isInVolume {
+			sources = append(sources, b.Source)
+		}
+	}
+	return sources
 }
 
 var errOtherType = errors.New("it has changed between a file and a directory")

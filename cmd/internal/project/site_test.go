@@ -36,6 +36,13 @@ type site struct {
 	hashesLittle bool
 	// covers adds an unnamed volume at /p/uploads.
 	covers bool
+	// more is another mount, in the long syntax.
+	more string
+	// isUpgrading keeps the swarm at the last release's level, where it has no record of its paths.
+	isUpgrading bool
+	paths       map[string]state.PathRecord
+	// updated is the time of the service's last update.
+	updated time.Time
 	// otherNodes is how many nodes there are without the volume. imported has the user create it.
 	otherNodes int
 	imported   bool
@@ -99,6 +106,11 @@ func (s *site) swarm() *Swarm {
 		Secrets: s.secrets, Archives: s, Nodes: make([]Node, 1+s.otherNodes),
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{},
 	}
+	w.Level, w.Paths = state.Level, s.paths
+	if s.isUpgrading {
+		w.Level = state.Oldest
+	}
+	w.updated = map[string]time.Time{"s_a": s.updated}
 	if len(s.history) > 0 {
 		w.Deployed["s_a"] = s.history[len(s.history)-1]
 	}
@@ -191,7 +203,7 @@ func (s *site) try(dir string) (restarts bool, refusal error) {
 		mount += "', '/p/uploads"
 	}
 	file := filepath.Join(dir, "c.yml")
-	s.must(os.WriteFile(file, []byte("services:\n  "+a("'"+mount+"'")), 0o644))
+	s.must(os.WriteFile(file, []byte("services:\n  "+a("'"+mount+"', "+s.more)), 0o644))
 	var refused error
 	stack, err := compose.Load(s.Context(), compose.Source{
 		Files: []string{file}, Stack: "s", Rules: validate.Rules{}, Machine: compose.Machine{Remote: true},
@@ -203,6 +215,10 @@ func (s *site) try(dir string) (restarts bool, refusal error) {
 	}
 	if refusal != nil {
 		return false, refusal
+	}
+
+	if !s.isUpgrading {
+		s.paths = s.report.Paths
 	}
 
 	spec := stack.Services[0].Spec

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
+	"github.com/meshswarm/meshswarm/state/caches"
 	"github.com/meshswarm/meshswarm/state/projectfiles"
 )
 
@@ -32,12 +33,7 @@ var (
 	keystoreFile = lazyregexp.New(`\.(p12|pfx|jks)$`)
 	// privateKey matches a private key in PEM, by itself or in a string of JSON.
 	privateKey = lazyregexp.New(`(?m)(^|: *")-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\r?$|\\n)`)
-	// journalFile matches the names of SQLite's files beside a database.
-	journalFile = lazyregexp.New(`^(.+)-(wal|shm|journal)$`)
 )
-
-// serverFiles mark the directory of a database server.
-var serverFiles = []string{"PG_VERSION", "ibdata1", "WiredTiger"}
 
 // entry is a file, directory or link of a tree.
 type entry struct {
@@ -70,41 +66,11 @@ type tree struct {
 
 	entries []entry
 	size    int64
-	// data has the names of a seed's databases, and unreadable those of its files that cannot be read. Both are left
-	// out.
+	// data has the names of the databases that a seed leaves out, and unreadable those of its files that cannot be
+	// read.
 	data, unreadable []string
 	// script is the name of a script with Windows line endings, if there is one.
 	script string
-}
-
-// isDatabase reports whether a file has a program's data.
-func isDatabase(file string) bool {
-	if beside := journalFile.FindStringSubmatch(file); beside != nil {
-		owner := beside[1] // the file whose journal this is
-		return isDatabase(owner) || (isMissing(owner) && looksLikeDatabase(owner))
-	}
-	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // opening a named pipe would block
-		return false
-	}
-	f, err := os.Open(file)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	const sqlite = "SQLite format 3\x00"
-	head, _ := io.ReadAll(io.LimitReader(f, int64(len(sqlite))))
-	if string(head) == sqlite {
-		return true
-	}
-	return len(head) > 0 && dataFile.MatchString(filepath.Base(file))
-}
-
-func looksLikeDatabase(file string) bool {
-	name := filepath.Base(file)
-	if beside := journalFile.FindStringSubmatch(name); beside != nil {
-		name = beside[1]
-	}
-	return dataFile.MatchString(name) || path.Ext(name) == ".db"
 }
 
 // isSeed reports whether the tree is for a volume, and not for a read-only path.
@@ -175,7 +141,7 @@ func (t *tree) add(at position, info fs.FileInfo) (err error) {
 	case hidden:
 		t.addEmptyFile(e)
 	case t.keys.holdsBack(at):
-	case t.isSeed() && isDatabase(at.file):
+	case t.isSeed() && isDatabase(at.file) && !t.origins.sendsDatabase(at):
 		t.data = append(t.data, at.name)
 	default:
 		err = t.addFile(e, at.file, info)
@@ -210,7 +176,7 @@ func (t *tree) addDirectory(at position) error {
 	}
 	if t.isSeed() {
 		for _, child := range children {
-			if slices.Contains(serverFiles, child.Name()) {
+			if caches.MarksServerDir(child.Name()) {
 				t.data = append(t.data, path.Join(at.name, child.Name()))
 				return nil
 			}

@@ -63,6 +63,7 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 	if record != nil {
 		found.Noted = record.Noted
 	}
+	o.recordedPaths = recordedPaths(history)
 	o.found = &found
 	return nil
 }
@@ -182,6 +183,7 @@ func (plan *stackPlan) record() *state.StackRecord {
 	}
 	record := plan.defaults.StackRecord
 	record.Noted = plan.o.noted()
+	record.Paths = plan.o.nextPaths()
 	return &record
 }
 

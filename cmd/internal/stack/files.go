@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -15,6 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
 
@@ -22,9 +26,11 @@ import (
 type projectFiles struct {
 	// paths is what has become of the project's paths, once the Compose files are read.
 	paths project.Report
+	// recordedPaths is what earlier deploys have made of them.
+	recordedPaths map[string]state.PathRecord
 	// removeLeftovers is --remove-leftovers.
 	removeLeftovers bool
-	// missedEdits are the warnings of what a rollback cannot restore. They are repeated at the end.
+	// missedEdits are the warnings of files that do not arrive. They are repeated at the end.
 	missedEdits []string
 }
 
@@ -45,12 +51,40 @@ func (o *Options) adaptPaths(
 	}
 	usesMachine := len(o.files.Binds) > 0 || project.HasDevices(o.files)
 	found.ForDeployer = usesMachine && image.DeployerScope(ctx, node) != nil
+	found.Level, found.Paths = o.level, o.recordedPaths
 	found.RemovesLeftovers = o.removeLeftovers
 	found.TodaysDefaults = o.hasDefault(stackdefaults.ProjectPaths)
 	found.GetsDevices = o.hasDefault(stackdefaults.Devices)
 	found.OpenTask = func(name string) (project.TaskFiles, error) { return service.OpenFiles(ctx, p, node, name) }
 	o.paths, obstacles = project.Adapt(o.files, found)
 	return obstacles, nil
+}
+
+// recordedPaths returns what a stack's record says of its project paths. A deploy that has failed decides nothing.
+func recordedPaths(history []state.Deploy) map[string]state.PathRecord {
+	for _, d := range slices.Backward(history) {
+		if d.Outcome != state.DeployFailed && d.Record != nil {
+			return d.Record.Paths
+		}
+	}
+	return nil
+}
+
+// nextPaths returns the project paths for the stack's record. `deploy STACK SERVICE` decides only about its own.
+func (o *Options) nextPaths() map[string]state.PathRecord {
+	if !feature.CheckoutFiles.At(o.level) {
+		return nil
+	}
+
+	paths := map[string]state.PathRecord{}
+	maps.Copy(paths, o.recordedPaths)
+	for path, record := range o.paths.Paths {
+		isDeployed := func(b compose.Bind) bool { return b.Path == path && o.chosen[b.Service] }
+		if o.chosen == nil || slices.ContainsFunc(o.files.Binds, isDeployed) {
+			paths[path] = record
+		}
+	}
+	return paths
 }
 
 // checkFiles refuses the changes of files that cannot arrive.
