@@ -204,7 +204,7 @@ type NodePath struct {
 }
 
 // Paths returns the nodes' paths with files, each once for every service that it matters to. Service is that service's
-// name; Slot is still the first writer's.
+// name; Slot is still the first writer's. A kept volume that has moved is listed only on its new node.
 func (u *Usage) Paths() (all []NodePath) {
 	for _, n := range u.view.Nodes() {
 		if len(n.Paths) == 0 {
@@ -212,7 +212,9 @@ func (u *Usage) Paths() (all []NodePath) {
 		}
 
 		for _, p := range n.Paths {
-			if s := u.view.ServiceByName(p.Service); s != nil && p.concerns(&s.Spec) {
+			s := u.view.ServiceByName(p.Service)
+			hasMoved := p.Kind == PathKept && u.Find(n.ID, p.Volume).State == HoldingFormer
+			if s != nil && !hasMoved && p.concerns(&s.Spec) {
 				all = append(all, NodePath{p, n.ID})
 			}
 		}

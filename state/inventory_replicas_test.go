@@ -107,3 +107,15 @@ func TestVolumesFollowClaims(t *testing.T) {
 		}
 	}
 }
+
+func TestMovedKeptVolumeIsListedOnce(t *testing.T) {
+	kept := DataPath{Kind: PathKept, Path: "/db", Volume: "db.1.unnamed-aaaaaaaa", Service: "db", Slot: 1}
+	from, to := &Node{ID: "a", Paths: []DataPath{kept}}, &Node{ID: "b", Paths: []DataPath{kept}}
+	set := &VolumeSet{ID: "set", Holder: "b", Volumes: []string{kept.Volume}}
+	set.Former = []FormerHolder{{Node: "a", Volumes: set.Volumes}}
+
+	got := NewUsage(viewWith(t, serviceWithVolume("data"), from, to, set)).Paths()
+	if d := cmp.Diff([]NodePath{{kept, "b"}}, got); d != "" {
+		t.Errorf("Paths (-want +got):\n%s", d)
+	}
+}

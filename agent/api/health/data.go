@@ -132,15 +132,6 @@ func hasMoved(paths []state.NodePath, node string, p state.NodePath) bool {
 	return slices.ContainsFunc(paths, func(o state.NodePath) bool { return o.NodeID == node && o.Volume == p.Volume })
 }
 
-// withoutMoved leaves out the volumes that the record of a move places on another node.
-func withoutMoved(paths []state.NodePath, sets []*state.VolumeSet) []state.NodePath {
-	return slices.DeleteFunc(slices.Clone(paths), func(p state.NodePath) bool {
-		return p.Kind == state.PathKept && slices.ContainsFunc(sets, func(s *state.VolumeSet) bool {
-			return !s.InPlace && s.Holder != p.NodeID && slices.Contains(s.Volumes, p.Volume)
-		})
-	})
-}
-
 // isScaledAway reports whether a service goes on without the replica that a kept volume belongs to.
 func isScaledAway(tasks []*swarm.Task, p state.NodePath) bool {
 	others := false

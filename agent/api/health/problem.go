@@ -99,7 +99,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, keyProblems(nodes, services)...)
 	found = append(found, copyProblems(nodes, stats.VolumeSets, now)...)
 	found = append(found, copylessProblems(services, stats, now)...)
-	found = append(found, pathProblems(nodes, services, byService, withoutMoved(stats.Paths, stats.VolumeSets))...)
+	found = append(found, pathProblems(nodes, services, byService, stats.Paths)...)
 	found = append(found, diskProblems(nodes, stats)...)
 	found = append(found, shortageProblems(nodes, stats)...)
 	found = append(found, overloadProblems(nodes, stats.Nodes)...)

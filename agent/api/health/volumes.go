@@ -26,12 +26,8 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats api.Stat
 		if !u.Single || len(u.Nodes) < 2 || i < 0 {
 			continue
 		}
-		if i := slices.IndexFunc(stats.VolumeSets,
-			func(s *state.VolumeSet) bool { return !s.InPlace && slices.Contains(s.Volumes, u.Name) }); i >= 0 {
-			if s := stats.VolumeSets[i]; s.Change != nil || len(s.Former) > 0 || s.Behind() {
-				continue // the nodes give up the other one themselves, or it is the one that counts
-			}
-			u.Used = stats.VolumeSets[i].Holder
+		if slices.ContainsFunc(stats.VolumeSets, func(s *state.VolumeSet) bool { return isChangingNodes(s, u.Name) }) {
+			continue
 		}
 		p := Problem{
 			Severity: Info, Kind: KindService, ID: services[i].ID, Name: u.Service,
@@ -76,6 +72,13 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats api.Stat
 		out = append(out, p)
 	}
 	return out
+}
+
+// isChangingNodes reports whether a set has a volume that is expected on two nodes: one of them gives it up by itself,
+// or a user has yet to say which counts.
+func isChangingNodes(s *state.VolumeSet, volume string) bool {
+	isUnsettled := s.Change != nil || len(s.Former) > 0 || s.Behind()
+	return isUnsettled && !s.InPlace && slices.Contains(s.Volumes, volume)
 }
 
 // awaitsVanished returns a task that waits on its node for a volume that is gone, or nil.
