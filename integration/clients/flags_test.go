@@ -93,7 +93,8 @@ var fileFlags = []serviceFlag{
 // specFlags have effects in the swarm only: the service's spec shows them.
 var specFlags = []serviceFlag{
 	{`--mode replicated --replicas 1`, `--replicas 1`, `{{.Spec.Mode.Replicated.Replicas}}`, `1`, ``},
-	{`--label a=1`, `--label-add b=2 --label-rm a`, `{{json .Spec.Labels}}`, `{"a":"1"}`, `{"b":"2"}`},
+	{`--label a=1`, `--label-add b=2 --label-rm a`, `{{index .Spec.Labels "a"}},{{index .Spec.Labels "b"}}`, `1,`,
+		`,2`},
 	{`--constraint node.role==manager`, `--constraint-add node.hostname==node1 --constraint-rm node.role==manager`,
 		`{{json .Spec.TaskTemplate.Placement.Constraints}}`, `["node.role==manager"]`, `["node.hostname==node1"]`},
 	{`--placement-pref spread=node.labels.a`,

@@ -4,15 +4,13 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
-// keepUnnamed lets a new service keep its unnamed volumes from task to task, as in a stack, if it is a database server
-// or asks for copies. The user's own label counts more.
+// keepUnnamed lets a new service keep its unnamed volumes from task to task, as in a stack. The user's own label takes
+// precedence, and a job is meant to start anew.
 func keepUnnamed(spec *swarm.ServiceSpec) {
-	policy, _ := state.ParseCopyPolicy(spec.Labels)
-	hasData := policy.Active() || dbimage.IsServer(spec.TaskTemplate.ContainerSpec.Image)
-	if _, given := spec.Labels[state.LabelKeepUnnamed]; given || !hasData || state.ModeOf(spec.Mode).Job() {
+	_, given := spec.Labels[state.LabelKeepUnnamed]
+	if given || state.ModeOf(spec.Mode).Job() {
 		return
 	}
 

@@ -8,23 +8,26 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-func TestNewDatabaseKeepsUnnamedVolumes(t *testing.T) {
+func TestNewServiceKeepsUnnamedVolumes(t *testing.T) {
 	for name, c := range map[string]struct {
 		image  string
 		labels map[string]string
+		mode   swarm.ServiceMode
 		want   bool
 	}{
-		"a database":  {"postgres:18", nil, true},
-		"with copies": {"app", map[string]string{state.LabelVolumeCopies: "1"}, true},
-		"declined":    {"postgres:18", map[string]string{state.LabelKeepUnnamed: "false"}, false},
-		"any other":   {"nginx", nil, false},
+		"a database":      {image: "postgres:18", want: true},
+		"any other image": {image: "vault-app", want: true},
+		"declined":        {image: "postgres:18", labels: map[string]string{state.LabelKeepUnnamed: "false"}},
+		"a job":           {image: "postgres:18", mode: swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}}},
 	} {
-		spec := swarm.ServiceSpec{Labels: c.labels}
+		spec := swarm.ServiceSpec{Labels: c.labels, Mode: c.mode}
 		spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: c.image}
 
 		keepUnnamed(&spec)
-		if got := state.KeepsUnnamed(spec.Labels); got != c.want {
-			t.Errorf("%s: keeps its unnamed volumes: %t, want %t", name, got, c.want)
+
+		keepsImageFiles := spec.Labels[state.LabelUnnamedGeneration] == state.FirstGeneration
+		if got := state.KeepsUnnamed(spec.Labels); got != c.want || keepsImageFiles != c.want {
+			t.Errorf("%s: has the labels %v, want it to keep its unnamed volumes: %t", name, spec.Labels, c.want)
 		}
 	}
 }
