@@ -40,6 +40,7 @@ func (tf *taskFactory) ofCurrentSpec(s *serviceInfo, p state.Place, desired swar
 		DesiredState: desired,
 		Readiness:    tf.readiness(s, p),
 		Served:       s.hasServed(p),
+		FormerImage:  tf.formerImage(s, p),
 		Status:       swarm.TaskStatus{Timestamp: tf.b.now, State: swarm.TaskStateNew, Message: "created"},
 	}
 	t.CreatedAt = tf.b.now // as the store will set it

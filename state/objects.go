@@ -346,6 +346,8 @@ type Task struct {
 	// program. Renewed is when its client last asked to keep it.
 	Files   bool      `json:"Files,omitempty"`
 	Renewed time.Time `json:"Renewed,omitzero"`
+	// FormerImage is the image that last ran in the task's place, if an update other than a rollback brings a new one.
+	FormerImage string `json:"FormerImage,omitempty"`
 	// Timeout is how long a hook may take, whatever its service says later.
 	Timeout time.Duration `json:"Timeout,omitempty"`
 	// Readiness is nil for a task that runs as soon as it has started, and is healthy.

@@ -19,6 +19,8 @@ var unreleased = map[string]string{
 	"node MachinePaths.Counted": "agent/node/facts reports it with feature.AllPaths",
 	"node MachinePaths.Shared":  "agent/node/facts reports it with feature.AllPaths",
 
+	"task FormerImage": "sched sets it with feature.UnnamedInUpdates",
+
 	"service GuardedPorts": "agent/manager/control sets it with feature.GuardedPorts",
 
 	"volumeset StoreLosses":        "View.NoteStoreLoss raises it with feature.StoreLosses",

@@ -59,7 +59,7 @@ func TestDataOf(t *testing.T) {
 		"one beside a cache":       {path: kept("/tmpdata"), want: DataUnnamed},
 		"one that ends":            {path: dropped("/data"), want: DataDropped},
 		"a cache that ends":        {path: dropped("/tmp")},
-		"a shield":                 {mount: readOnly(bind("/src", "/app")), path: dropped("/app/node_modules")},
+		"dependencies that end":    {mount: readOnly(bind("/src", "/app")), path: dropped("/app/node_modules")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := &swarm.ServiceSpec{}

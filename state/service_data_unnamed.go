@@ -1,6 +1,8 @@
 package state
 
 import (
+	"path"
+
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state/caches"
@@ -11,7 +13,7 @@ func unnamedKind(spec *swarm.ServiceSpec, p DataPath) DataKind {
 	isCache := caches.IsTempDir(p.Path)
 
 	switch {
-	case p.Kind == PathDropped && p.Service == spec.Name && !isCache && !isShield(spec, p.Path):
+	case p.Kind == PathDropped && p.Service == spec.Name && !isCache && !IsBuildCache(spec.TaskTemplate.ContainerSpec, p.Path):
 		return DataDropped
 	case p.Unused || !p.KeptFor(spec):
 		return ""
@@ -21,8 +23,9 @@ func unnamedKind(spec *swarm.ServiceSpec, p DataPath) DataKind {
 	return DataUnnamed
 }
 
-// isShield reports whether a volume that ends with its task only shields the image's files from a project's mount, as
-// in /app/node_modules. A service that keeps its unnamed volumes drops one below such a mount for no other reason.
-func isShield(spec *swarm.ServiceSpec, at string) bool {
-	return KeepsUnnamed(spec.Labels) && IsBelowProject(spec.TaskTemplate.ContainerSpec, at)
+// IsBuildCache reports whether a path in a container is a usual directory of dependencies or builds in a mounted
+// project, such as /app/node_modules. If the image has files there, each task gets them in a new unnamed volume. A
+// directory inside, such as /app/dist/uploads, does not count: it was mounted for its own sake.
+func IsBuildCache(c *swarm.ContainerSpec, at string) bool {
+	return caches.IsBuildDir(path.Base(at)) && IsBelowProject(c, at)
 }

@@ -11,6 +11,7 @@ var table = []*Feature{
 	GuardedPorts,
 	LastingClaims,
 	StoreLosses,
+	UnnamedInUpdates,
 }
 
 // AllPaths makes every path of the machine that tasks write to their data. The last release would upload such a path
@@ -30,6 +31,10 @@ var LastingClaims = &Feature{Since: 8, name: "a claim that outlasts its tasks"}
 
 // StoreLosses is the record that an off-site store has lost data, or that a volume has failed its rehearsal.
 var StoreLosses = &Feature{Since: 8, name: "the record of what an off-site store has lost"}
+
+// UnnamedInUpdates has two parts: pre_start hooks share their slot's unnamed volumes, and nodes refuse a new image
+// whose files a written one would hide.
+var UnnamedInUpdates = &Feature{Since: 8, name: "a hook with unnamed volumes"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

@@ -107,18 +107,18 @@ func TestBackupProblems(t *testing.T) {
 	}
 }
 
-func TestShieldIsNoProblem(t *testing.T) {
-	for _, keeps := range []string{"true", "false"} {
+func TestBuildCacheIsNoProblem(t *testing.T) {
+	for at, isProblem := range map[string]bool{"/app/node_modules": false, "/app/storage": true} {
 		s := swarm.Service{ID: "s"}
-		s.Spec.Name, s.Spec.Labels = "web", map[string]string{state.LabelKeepUnnamed: keeps}
+		s.Spec.Name, s.Spec.Labels = "web", map[string]string{state.LabelKeepUnnamed: "true"}
 		s.Spec.Labels[state.LabelStack] = "shop"
 		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
 			Mounts: []mount.Mount{{Type: mount.TypeBind, Source: "/srv/shop", Target: "/app"}},
 		}
-		path := state.DataPath{Kind: state.PathDropped, Path: "/app/node_modules", Service: "web"}
+		path := state.DataPath{Kind: state.PathDropped, Path: at, Service: "web"}
 		got := pathProblems(nil, []swarm.Service{s}, nil, []state.NodePath{{DataPath: path, NodeID: "n"}})
-		if (len(got) == 0) != (keeps == "true") { // otherwise the volume may be meant for data
-			t.Errorf("with keep-unnamed=%s: %v", keeps, lines(got))
+		if (len(got) > 0) != isProblem {
+			t.Errorf("for a volume at %s that ends with its task: %v", at, lines(got))
 		}
 	}
 }

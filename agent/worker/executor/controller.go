@@ -166,6 +166,11 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 		return err
 	}
 	volumes := c.volumes.withImage(c.image)
+	if former := c.task.Task.FormerImage; former != "" {
+		if volumes.formerImage, err = c.images.lookup(ctx, imagecopy.Name(former)); err != nil {
+			return err
+		}
+	}
 	if spec, err = volumes.prepare(ctx, spec); err != nil {
 		return err
 	}

@@ -35,7 +35,9 @@ type taskVolumes struct {
 
 	task  *state.AssignedTask
 	image engineImage
-	log   *slog.Logger
+	// formerImage is Task.FormerImage, if the engine has it.
+	formerImage engineImage
+	log         *slog.Logger
 }
 
 // withImage returns a copy of tv for a container of this image.

@@ -1,14 +1,10 @@
 package executor
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"path"
 	"slices"
-	"sync"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -16,7 +12,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/projectfiles"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -24,9 +19,8 @@ import (
 // outlives the task. That is a kept volume. The engine fills it from the image, and package seed decides which version
 // a task gets.
 //
-// If the image has regular files at the path, the volume is kept only with state.LabelUnnamedGeneration, and never
-// below a project's mount. A volume there only shields the image's files, such as node_modules, so each task gets a new
-// one.
+// If the image has regular files at the path, the volume is kept only with state.LabelUnnamedGeneration, and never at a
+// known cache such as node_modules (state.IsBuildCache).
 
 func keepsUnnamed(t *state.AssignedTask) bool {
 	if !state.KeepsUnnamed(t.ServiceLabels) || (t.Task.Hook && !t.Task.Files) {
@@ -41,36 +35,30 @@ func keepsImageFiles(t *state.AssignedTask) bool {
 	return t.ServiceLabels[state.LabelUnnamedGeneration] != ""
 }
 
+// endsWithTask reports whether the task gets a new volume at a path, although its service keeps unnamed volumes.
+func (tv *taskVolumes) endsWithTask(at string, image pathSummary) bool {
+	if !image.hasFiles {
+		return false
+	}
+	return !keepsImageFiles(tv.task) || state.IsBuildCache(tv.task.Spec.ContainerSpec, at)
+}
+
 // keepUnnamed replaces the unnamed volumes in spec that the task's slot keeps, and creates those that it lacks.
 func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpec) error {
 	if !keepsUnnamed(tv.task) {
 		return nil
 	}
-	declared, err := tv.declaredVolumes(ctx)
+
+	paths, err := tv.unnamedPaths(ctx, spec)
 	if err != nil {
 		return err
 	}
+
 	spec.Mounts = slices.Clone(spec.Mounts)
-	for _, at := range state.UnnamedPaths(spec, declared) {
-		_, isDeclared := declared[at]
-		isShield := !isDeclared && state.IsBelowProject(tv.task.Spec.ContainerSpec, at)
+	for _, at := range paths {
 		key := tv.unnamedKey(at)
 		err := tv.versions.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
-			c, err := tv.chooseKept(ctx, inv, key)
-			if c == nil || err != nil {
-				return err
-			}
-			others := slices.DeleteFunc(spec.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == at })
-			spec.Mounts = append(others, mount.Mount{Type: mount.TypeVolume, Source: c.Volume, Target: at})
-			switch {
-			case !keepsImageFiles(tv.task):
-				c.ForData, c.Quiet = true, false
-			case isShield && servesClients(tv.task):
-				c.ForData = false
-			default:
-				tv.expectData(inv, c)
-			}
-			return tv.versions.take(c, tv.task.Task.ID)
+			return tv.mountKept(ctx, inv, key, spec)
 		})
 		if err != nil {
 			return err
@@ -79,6 +67,32 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 	return nil
 }
 
+// mountKept mounts the slot's version of a locked volume in spec, unless the volume ends with the task.
+func (tv *taskVolumes) mountKept(ctx context.Context, inv *inventory, key seed.Key, spec *swarm.ContainerSpec) error {
+	if err := tv.checkImageFiles(ctx, inv.of(key).Current()); err != nil {
+		return err
+	}
+
+	c, err := tv.chooseKept(ctx, inv, key)
+	if c == nil || err != nil {
+		return err
+	}
+
+	others := slices.DeleteFunc(spec.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == key.Path })
+	spec.Mounts = append(others, mount.Mount{Type: mount.TypeVolume, Source: c.Volume, Target: key.Path})
+
+	switch {
+	case !keepsImageFiles(tv.task):
+		c.ForData, c.Quiet = true, false
+	case state.IsBuildCache(tv.task.Spec.ContainerSpec, key.Path):
+		c.ForData = false
+	default:
+		tv.expectData(inv, c)
+	}
+	return tv.versions.take(c, tv.task.Task.ID)
+}
+
+// unnamedPaths returns where the task has unnamed volumes.
 func (tv *taskVolumes) unnamedPaths(ctx context.Context, spec *swarm.ContainerSpec) ([]string, error) {
 	declared, err := tv.declaredVolumes(ctx)
 	return state.UnnamedPaths(spec, declared), err
@@ -124,11 +138,10 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 		return nil, err
 	}
 	c := tv.keptVersion(mountable(), summary.seedID, "")
-	followsImage := !keepsImageFiles(tv.task) || state.IsBelowProject(tv.task.Spec.ContainerSpec, key.Path)
 	switch {
 	case c != nil && c.Changed:
 		return c, nil
-	case summary.hasFiles && followsImage:
+	case tv.endsWithTask(key.Path, summary):
 		return nil, nil
 	case c != nil:
 		return c, nil
@@ -149,66 +162,6 @@ func (tv *taskVolumes) keptVersion(all seed.Versions, seedID, mounted string) *s
 		return current
 	}
 	return all.Exclusive(seedID, mounted)
-}
-
-// imagePath reads the files that an image has below a path.
-type imagePath struct {
-	// list lists the files. It reads the image only once.
-	list func() (seed.Files, error)
-	// summaries has the results of summary for all images, and key identifies this one.
-	summaries *pathSummaries
-	key       string
-}
-
-// pathSummaries has a pathSummary for each imagePath.key that any task of the node has looked at.
-type pathSummaries struct{ byKey sync.Map }
-
-type pathSummary struct {
-	seedID   string
-	hasFiles bool
-}
-
-func (tv *taskVolumes) imagePath(ctx context.Context, at string) imagePath {
-	list := func() (seed.Files, error) {
-		files, err := tv.listImage(ctx, at)
-		if ctx.Err() != nil || errors.Is(err, worker.ErrTemporary) {
-			return nil, cmp.Or(err, context.Cause(ctx))
-		}
-		if err != nil {
-			tv.log.Warn("the volume is kept, although the image may have files there", "path", at, "err", err)
-		}
-		return files, nil
-	}
-	return imagePath{list: sync.OnceValues(list), summaries: tv.imagePaths, key: tv.image.id + at}
-}
-
-func (p imagePath) summary() (pathSummary, error) {
-	if known, found := p.summaries.byKey.Load(p.key); found {
-		return known.(pathSummary), nil
-	}
-	files, err := p.list()
-	if err != nil {
-		return pathSummary{}, err
-	}
-	summary := pathSummary{seedID: files.Digest(), hasFiles: files.HasFiles()}
-	p.summaries.byKey.Store(p.key, summary)
-	return summary, nil
-}
-
-// listImage lists what the task's image has at a path. It looks into a container that is never started.
-func (tv *taskVolumes) listImage(ctx context.Context, at string) (files seed.Files, err error) {
-	made, err := tv.createIdle(ctx, "0:0", nil)
-	if err != nil {
-		return nil, wrap("create a container to look into the image", err)
-	}
-	archive, _, err := tv.engine.api.CopyFromContainer(ctx, made.ID, at+"/.")
-	if err == nil {
-		files, err = projectfiles.Read(archive)
-		archive.Close()
-	} else if cerrdefs.IsNotFound(err) {
-		err = nil
-	}
-	return files, cmp.Or(wrap("read "+at, err), tv.containers.remove(ctx, made.ID))
 }
 
 // awaitKept returns a temporary error while another container can write to one of the kept volumes in mounts. If the

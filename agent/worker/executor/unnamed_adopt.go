@@ -15,8 +15,8 @@ import (
 )
 
 // A task may have its only data in an anonymous volume of the engine, which is removed with the container: it started
-// before its service kept unnamed volumes, or 0.4 started it, which kept none where the image had even an empty
-// directory. The node adopts that volume, and saves its files in a kept volume when the task has ended.
+// before its service kept unnamed volumes, or under a release that kept none at that path. The node adopts that volume,
+// and saves its files in a kept volume when the task has ended.
 
 // adoptStopped adopts the unnamed volumes of a task of 0.4 that was stopped before this process saw it run, by a reboot
 // or by agent/migrate. It reads stored data: such a container stays in the engine.
@@ -68,7 +68,8 @@ func (tv *taskVolumes) adopt(ctx context.Context, found *container.InspectRespon
 		return err
 	}
 	at := tv.imagePath(ctx, m.Destination)
-	if summary, err := at.summary(); err != nil || summary.hasFiles { // those may be code, which follows the image
+	summary, err := at.summary()
+	if err != nil || tv.endsWithTask(m.Destination, summary) {
 		return err
 	}
 	files, err := at.list()
@@ -83,7 +84,7 @@ func (tv *taskVolumes) adopt(ctx context.Context, found *container.InspectRespon
 		}
 		c := foreignVersion(v, key)
 		c.Foreign, c.Adopted = false, true
-		c.Service = key.Service
+		c.Service, c.SeedID = key.Service, summary.seedID
 		c.Stack = tv.task.ServiceLabels[state.LabelStack]
 		c.AddMountPoints(mountPointsIn(found, m.Name))
 		inv.add(c)

@@ -47,10 +47,10 @@ func TestSiteStopsFirstOnce(t *testing.T) {
 		next.expectStartFirst(true)
 		s.prepare(s.image("1", "/data"), "run").expectStartFirst(true)
 	})
-	for name, target := range map[string]string{"shields files": "/www", "shields nothing": "/data"} {
+	for name, target := range map[string]string{"dependencies": "/srv/node_modules", "an empty build": "/srv/dist"} {
 		t.Run(name, func(t *testing.T) {
 			s := site(t)
-			s.start(s.shielded("/srv"+target), "run").expectStartFirst(true)
+			s.start(s.inProject("1", target), "run").expectStartFirst(true)
 		})
 	}
 }
@@ -76,28 +76,29 @@ func TestReaderHoldsNoTaskBack(t *testing.T) {
 	s.start(s.image("1", "/data"), "run").do("expect", "/data/db", "row")
 }
 
-// shielded mounts the project at /srv, and an unnamed volume below it.
-func (s *stage) shielded(target string) func(*state.AssignedTask) {
+// inProject mounts the project at /srv, and an unnamed volume below it.
+func (s *stage) inProject(version, target string) func(*state.AssignedTask) {
 	return func(at *state.AssignedTask) {
-		s.image("1", target)(at)
+		s.image(version, target)(at)
 		s.seeded("code=1", "")(at)
 		c := at.Spec.ContainerSpec
+		c.User = "" // the image's files belong to root
 		c.Mounts[0].Target, c.Secrets[0].File.Name = "/srv", "/srv"
 		c.Mounts[1] = mount.Mount{Type: mount.TypeVolume, Target: target}
 	}
 }
 
 // A move removes the containers of ended tasks together with their volume.
-func TestRemovedVolumeLeavesNoShields(t *testing.T) {
+func TestRemovedVolumeLeavesNoBuildCaches(t *testing.T) {
 	s := newStage(t, keepsAll())
-	old := s.start(s.shielded("/srv/www"), "run")
-	shields, err := s.e.UnnamedVolumes(t.Context(), old.id)
-	if err != nil || len(shields) != 1 || state.IsKept(shields[0]) {
-		t.Fatalf("its unnamed volumes: %v (%v)", shields, err)
+	old := s.start(s.inProject("1", "/srv/node_modules"), "run")
+	caches, err := s.e.UnnamedVolumes(t.Context(), old.id)
+	if err != nil || len(caches) != 1 || state.IsKept(caches[0]) {
+		t.Fatalf("its unnamed volumes: %v (%v)", caches, err)
 	}
 	old.stop()
 	s.must(s.e.RemoveVolume(t.Context(), s.service, true))
-	if _, err := s.n.api.VolumeInspect(t.Context(), shields[0]); !errdefs.IsNotFound(err) {
+	if _, err := s.n.api.VolumeInspect(t.Context(), caches[0]); !errdefs.IsNotFound(err) {
 		t.Errorf("the volume with the image's files: %v", err)
 	}
 }

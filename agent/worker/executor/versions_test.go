@@ -372,6 +372,9 @@ func (s *stage) image(version, target string) func(*state.AssignedTask) {
 		s.must(importImage(context.Background(), s.n.api, name, []tar.Header{
 			dirEntry("www"), fileEntry("www/index", version), dirEntry("data"), dirEntry("data/uploads"),
 			dirEntry("srv"), dirEntry("srv/www"), fileEntry("srv/www/module", version),
+			dirEntry("srv/node_modules"), fileEntry("srv/node_modules/module", version),
+			dirEntry("srv/.next"), fileEntry("srv/.next/module", version),
+			dirEntry("srv/storage"), fileEntry("srv/storage/.gitignore", "*"),
 			{Typeflag: tar.TypeSymlink, Name: "www/link", Linkname: "index"},
 			{Typeflag: tar.TypeLink, Name: "www/same", Linkname: "www/index"},
 		}))

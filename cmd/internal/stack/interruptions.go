@@ -74,7 +74,7 @@ func (plan *stackPlan) whyDataStopsFirst(ctx context.Context, old *swarm.Service
 		return ""
 	}
 	paths, _ := plan.unnamedPaths(ctx, old.TaskTemplate.ContainerSpec)
-	at := possibleData(old, withoutShields(old.TaskTemplate.ContainerSpec, paths))
+	at := possibleData(old, paths)
 	return "it may save data in " + cmp.Or(at, "a volume of its image") + " when it stops"
 }
 

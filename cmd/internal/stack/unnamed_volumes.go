@@ -105,8 +105,7 @@ func (plan *stackPlan) droppedPaths(ctx context.Context, have *swarm.ServiceSpec
 	}
 	stats, err := plan.stats(ctx)
 	for _, p := range stats.Paths {
-		isDropped := p.KindFor(have) == state.DataDropped
-		if isDropped && !state.IsBelowProject(have.TaskTemplate.ContainerSpec, p.Path) {
+		if p.KindFor(have) == state.DataDropped {
 			paths = append(paths, p.Path)
 		}
 	}
@@ -201,17 +200,14 @@ func keepsImageFiles(spec *swarm.ServiceSpec) bool {
 	return state.KeepsUnnamed(spec.Labels) && spec.Labels[state.LabelUnnamedGeneration] != ""
 }
 
-// withoutShields removes the paths whose unnamed volumes only shield the image's files from a mount above them, such as
-// /app/node_modules. Their content follows the image.
-func withoutShields(c *swarm.ContainerSpec, paths []string) []string {
-	return slices.DeleteFunc(paths, func(at string) bool { return state.IsBelowProject(c, at) })
-}
-
 // possibleData returns a path at which a service's volume holds no data until a task writes there, or "".
 func possibleData(spec *swarm.ServiceSpec, unnamed []string) string {
-	if keepsImageFiles(spec) && len(unnamed) > 0 {
-		return unnamed[0]
+	for _, at := range unnamed {
+		if keepsImageFiles(spec) && !state.IsBuildCache(spec.TaskTemplate.ContainerSpec, at) {
+			return at
+		}
 	}
+
 	for _, m := range state.WritableMounts(&spec.TaskTemplate) {
 		if state.IsSeeded(m) {
 			return m.Target
