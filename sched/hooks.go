@@ -176,6 +176,7 @@ func (h *hooks) create(s *serviceInfo, gate state.PreStart) {
 	t.Hook = true
 	t.Hostname = "" // it runs beside the replica that has the name
 	t.SpecVersion = r.SpecVersion
+	h.factory.shareKept(s, t, r)
 	gate.Task = t.ID
 	t.Timeout = updateTimeout(s.service)
 	h.set(s, &gate)

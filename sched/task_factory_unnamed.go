@@ -9,9 +9,29 @@ import (
 
 // This file tells a new task what its node needs to know to prepare the slot's unnamed volumes.
 
+// shareKept lets the task of a pre_start hook with the revision r use the unnamed volumes that its slot keeps.
+func (tf *taskFactory) shareKept(s *serviceInfo, hook *state.Task, r *state.Revision) {
+	if !tf.keepsUnnamed(s) {
+		return
+	}
+
+	hook.SharesKept = true
+	if s.service.Mode().PerNode() {
+		hook.Slot = 0 // the volumes of a global service belong to that slot
+	}
+	if r.Spec.ContainerSpec.Image != s.service.Spec.TaskTemplate.ContainerSpec.Image {
+		hook.OtherImage = true
+		hook.FormerImage = ""
+	}
+}
+
+func (tf *taskFactory) keepsUnnamed(s *serviceInfo) bool {
+	return state.KeepsUnnamed(s.service.Spec.Labels) && feature.UnnamedInUpdates.At(tf.b.view.Level())
+}
+
 // formerImage returns Task.FormerImage for a task with the service's current spec.
 func (tf *taskFactory) formerImage(s *serviceInfo, p state.Place) string {
-	if !state.KeepsUnnamed(s.service.Spec.Labels) || !feature.UnnamedInUpdates.At(tf.b.view.Level()) {
+	if !tf.keepsUnnamed(s) {
 		return ""
 	}
 

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -70,6 +72,42 @@ func TestOnlyUpdatesNameTheFormerImage(t *testing.T) {
 
 			if next := s.newestTask(); next.ID == first.ID || next.FormerImage != c.want {
 				t.Errorf("task %s has the former image %q, want a new task with %q", next.ID, next.FormerImage, c.want)
+			}
+		})
+	}
+}
+
+func TestHookSharesKeptVolumes(t *testing.T) {
+	const (
+		migrate = ` label=meshswarm.pre_start=[{"command":["migrate"]}]`
+		tool    = ` label=meshswarm.pre_start=[{"command":["migrate"],"image":"tool"}]`
+	)
+
+	type use struct {
+		slot                   int
+		sharesKept, otherImage bool
+		formerImage            string
+	}
+	for name, c := range map[string]struct {
+		service, hook string
+		want          use
+	}{
+		"the service's image": {keepingWeb, migrate, use{slot: 1, sharesKept: true, formerImage: "web:1"}},
+		"another image":       {keepingWeb, tool, use{slot: 1, sharesKept: true, otherImage: true}},
+		"a global service":    {keepingWeb + " mode=global", migrate, use{sharesKept: true}},
+		"nothing is kept":     {"service web image=web:1", migrate, use{slot: 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := playScenario(t, "node a", c.service, "work")
+
+			s.playAll(strings.Replace(c.service, "web:1", "web:2", 1)+c.hook, "work")
+
+			hook := s.newestTask()
+			if !hook.Hook || hook.Status.State != swarm.TaskStateRunning {
+				t.Fatalf("the newest task is no running hook: %+v", hook)
+			}
+			if got := (use{hook.Slot, hook.SharesKept, hook.OtherImage, hook.FormerImage}); got != c.want {
+				t.Errorf("the hook has %+v, want %+v", got, c.want)
 			}
 		})
 	}

@@ -139,8 +139,8 @@ func SharesVolumes(spec *swarm.ServiceSpec) bool {
 	return waits
 }
 
-// GetsKept reports whether a task mounts the kept volumes of its slot. Hooks and one-off commands get their own.
-func (t *Task) GetsKept() bool { return !t.Hook || t.Files }
+// GetsKept reports whether a task mounts the kept volumes of its slot. A one-off command gets its own.
+func (t *Task) GetsKept() bool { return !t.Hook || t.Files || t.SharesKept }
 
 // MovesWith reports whether a set has the kept unnamed volumes of a task's slot.
 func (s *VolumeSet) MovesWith(t *Task) bool {

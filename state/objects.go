@@ -346,6 +346,10 @@ type Task struct {
 	// program. Renewed is when its client last asked to keep it.
 	Files   bool      `json:"Files,omitempty"`
 	Renewed time.Time `json:"Renewed,omitzero"`
+	// SharesKept is set for a pre_start hook that mounts the unnamed volumes which its slot keeps. OtherImage is set
+	// with it if the hook's image is not the service's.
+	SharesKept bool `json:"SharesKept,omitempty"`
+	OtherImage bool `json:"OtherImage,omitempty"`
 	// FormerImage is the image that last ran in the task's place, if an update other than a rollback brings a new one.
 	FormerImage string `json:"FormerImage,omitempty"`
 	// Timeout is how long a hook may take, whatever its service says later.

@@ -20,6 +20,8 @@ var unreleased = map[string]string{
 	"node MachinePaths.Shared":  "agent/node/facts reports it with feature.AllPaths",
 
 	"task FormerImage": "sched sets it with feature.UnnamedInUpdates",
+	"task OtherImage":  "sched sets it with feature.UnnamedInUpdates",
+	"task SharesKept":  "sched sets it with feature.UnnamedInUpdates",
 
 	"service GuardedPorts": "agent/manager/control sets it with feature.GuardedPorts",
 

@@ -100,7 +100,7 @@ func IsKeptBy(volume, service string, slot int) bool {
 // KeptOf returns the kept volumes of a task's slot in a set that treats them like named ones. For a set that is
 // Unnamed, see MovesWith.
 func (s *VolumeSet) KeptOf(t *Task) (names []string) {
-	if s.Unnamed || s.InPlace || (t.Hook && !t.Files) {
+	if s.Unnamed || s.InPlace || !t.GetsKept() {
 		return nil
 	}
 

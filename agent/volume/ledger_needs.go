@@ -171,7 +171,7 @@ func (l *Ledger) expected(t state.AssignedTask, a state.Assignments) (names []st
 			names = append(names, name)
 		}
 	}
-	if t.Task.Hook && !t.Task.Files { // it gets unnamed volumes of its own
+	if !t.Task.GetsKept() {
 		return names
 	}
 

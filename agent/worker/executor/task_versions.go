@@ -37,11 +37,16 @@ type starter struct {
 	found *container.InspectResponse
 }
 
-// startAlone starts a container, unless another one runs with one of its kept volumes.
+// startAlone starts a container, unless another one runs with one of its kept volumes. A hook does not wait for that.
 func (c *controller) startAlone(ctx context.Context, found *container.InspectResponse) error {
-	if err := c.awaitKept(ctx, found.Mounts); err != nil {
+	if c.task.Task.SharesKept {
+		if err := c.checkAdoptionLasts(found); err != nil {
+			return err
+		}
+	} else if err := c.awaitKept(ctx, found.Mounts); err != nil {
 		return err
 	}
+
 	if err := c.prepareMountPoints(ctx, found); err != nil {
 		return err
 	}
@@ -117,7 +122,7 @@ func (s starter) check(ctx context.Context, inv *inventory, c *seed.Version) err
 	default:
 		right = inv.of(c.Of).Only()
 	}
-	if right != nil && right.Adopted {
+	if right != nil && !s.mayMount(right) {
 		return awaitOldTasks("waits for the old task's files in %s", c.Of.Path)
 	}
 	if right != c && (right != nil || c.Fork != "") {
@@ -257,7 +262,7 @@ func (c *controller) examineVersions(ctx context.Context) {
 		err = c.versions.settleMounts(ctx, found.Mounts, func(inv *inventory) error {
 			// Many web servers ignore the stop signal. They must not pay for that with an outage in every update.
 			mayHaveBeenCutShort := found.State.ExitCode == killedCode && !servesClients(&c.task)
-			if !c.stopped || mayHaveBeenCutShort {
+			if !c.stopped || mayHaveBeenCutShort || c.task.Task.SharesKept { // a hook says nothing about the service
 				return nil
 			}
 			return c.noteQuiet(inv, found)

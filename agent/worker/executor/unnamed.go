@@ -23,7 +23,7 @@ import (
 // known cache such as node_modules (state.IsBuildCache).
 
 func keepsUnnamed(t *state.AssignedTask) bool {
-	if !state.KeepsUnnamed(t.ServiceLabels) || (t.Task.Hook && !t.Task.Files) {
+	if !state.KeepsUnnamed(t.ServiceLabels) || !t.Task.GetsKept() {
 		return false
 	}
 	isGlobal := t.Task.Slot == 0
@@ -94,6 +94,10 @@ func (tv *taskVolumes) mountKept(ctx context.Context, inv *inventory, key seed.K
 
 // unnamedPaths returns where the task has unnamed volumes.
 func (tv *taskVolumes) unnamedPaths(ctx context.Context, spec *swarm.ContainerSpec) ([]string, error) {
+	if tv.task.Task.OtherImage {
+		return tv.pathsForOtherImage(ctx, spec)
+	}
+
 	declared, err := tv.declaredVolumes(ctx)
 	return state.UnnamedPaths(spec, declared), err
 }
@@ -121,7 +125,7 @@ func (tv *taskVolumes) unnamedKey(at string) seed.Key {
 // chooseKept returns the slot's version for the task, or nil if the volume is not kept.
 func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.Key) (*seed.Version, error) {
 	mountable := func() seed.Versions {
-		return slices.DeleteFunc(inv.of(key), func(c *seed.Version) bool { return c.Adopted })
+		return slices.DeleteFunc(inv.of(key), func(c *seed.Version) bool { return !tv.mayMount(c) })
 	}
 	if c := mountable().Only(); c != nil {
 		hasKnownChanges := c.Changed && !c.Foreign
@@ -155,11 +159,17 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	return c, tv.createVersion(ctx, inv, c, files)
 }
 
+// mayMount reports whether the task may mount a version. An adopted one ends with the old task, so only a hook may.
+func (tv *taskVolumes) mayMount(c *seed.Version) bool { return !c.Adopted || tv.task.Task.SharesKept }
+
 // keptVersion chooses among the versions of a kept volume. A files task shares the version of a task that is still
-// starting.
+// starting. A hook shares the old task's, unless that is unchanged and the hook's image has other files.
 func (tv *taskVolumes) keptVersion(all seed.Versions, seedID, mounted string) *seed.Version {
-	if current := all.Current(); tv.task.Task.Files && current != nil && current.Running {
-		return current
+	if current := all.Current(); current != nil && current.Running {
+		suitsHook := tv.task.Task.SharesKept && current.SeedID == seedID
+		if tv.task.Task.Files || suitsHook {
+			return current
+		}
 	}
 	return all.Exclusive(seedID, mounted)
 }

@@ -18,10 +18,13 @@ import (
 // before its service kept unnamed volumes, or under a release that kept none at that path. The node adopts that volume,
 // and saves its files in a kept volume when the task has ended.
 
+// mayAdopt reports whether the task may have a volume that has yet to be adopted. Only a replica's belongs to the slot.
+func (c *controller) mayAdopt() bool { return !c.adopted && !c.task.Task.Hook && keepsUnnamed(&c.task) }
+
 // adoptStopped adopts the unnamed volumes of a task of 0.4 that was stopped before this process saw it run, by a reboot
 // or by agent/migrate. It reads stored data: such a container stays in the engine.
 func (c *controller) adoptStopped(ctx context.Context) error {
-	if c.adopted || !keepsUnnamed(&c.task) {
+	if !c.mayAdopt() {
 		return nil
 	}
 	if _, err := os.Stat(c.sandbox.dirs.of(c.id)); err != nil {
@@ -40,7 +43,7 @@ func (c *controller) adoptStopped(ctx context.Context) error {
 
 // adoptUnnamed adopts those unnamed volumes of a task that its slot would keep today. It logs its error.
 func (c *controller) adoptUnnamed(ctx context.Context, found *container.InspectResponse) error {
-	if c.adopted || !keepsUnnamed(&c.task) {
+	if !c.mayAdopt() {
 		return nil
 	}
 	tv := c.volumesOf(found)
