@@ -16,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
 	"github.com/meshswarm/meshswarm/state"
-	"github.com/meshswarm/meshswarm/state/dbimage"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -289,15 +288,9 @@ func (c *controller) noteQuiet(inv *inventory, found *container.InspectResponse)
 	return err
 }
 
-// redisPort is where Redis and its relatives listen. They write nothing until they stop, or for up to an hour.
-const redisPort = 6379
-
-// servesClients reports whether a task has a site, or a published port that is not that of a database.
+// servesClients reports whether a task has a site or a published port.
 func servesClients(t *state.AssignedTask) bool {
-	ports := state.PublishedTCP(t.EndpointSpec)
-	isRedis := slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.TargetPort == redisPort })
-	isDatabase := isRedis || dbimage.IsServer(t.Spec.ContainerSpec.Image)
-	return t.ServiceLabels[state.LabelWeb] != "" || (len(ports) > 0 && !isDatabase)
+	return t.ServiceLabels[state.LabelWeb] != "" || len(state.PublishedTCP(t.EndpointSpec)) > 0
 }
 
 // expectData marks a version as mounted at a path that is meant for data. The first task with it stops before its
