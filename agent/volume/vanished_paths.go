@@ -30,7 +30,11 @@ func (n *Node) directories() Directories {
 
 // CheckPath returns an error if a path of the machine has vanished, or is in one that has.
 func (n *Node) CheckPath(ctx context.Context, path string) error {
-	return n.refuseSnapshot(ctx, func(at string) bool { return state.IsWithin(path, at) })
+	at, err := n.directories().Vanished(ctx, func(at string) bool { return state.IsWithin(path, at) })
+	if at == "" || err != nil {
+		return err
+	}
+	return reason.Errorf("%s has vanished, as when its disk is not mounted", reason.Private(at))
 }
 
 // checkCapture returns an error if a snapshot of a set would lack the files of a path that has vanished.
@@ -39,14 +43,10 @@ func (n *Node) checkCapture(ctx context.Context, v *state.VolumeSet) error {
 		return nil
 	}
 
-	return n.refuseSnapshot(ctx, func(at string) bool {
+	at, err := n.directories().Vanished(ctx, func(at string) bool {
 		member, _ := v.MemberAt(at)
 		return member != ""
 	})
-}
-
-func (n *Node) refuseSnapshot(ctx context.Context, concerns func(path string) bool) error {
-	at, err := n.directories().Vanished(ctx, concerns)
 	if at == "" || err != nil {
 		return err
 	}

@@ -52,8 +52,8 @@ func TestUnmountedDisk(t *testing.T) {
 		t.Errorf("the rehearsal has passed without data:\n%s", out)
 	}
 
-	l.Control(t, "stop", "node1")
-	l.Control(t, "stop", "node2")
+	l.On(t, 1, "down")
+	l.On(t, 2, "down")
 	onMachine(t, "umount", l.point)
 	l.Control(t, "start", "node2")
 	l.awaitVanished(t, 2)
@@ -115,24 +115,24 @@ func onMachine(t *testing.T, program string, args ...string) {
 func (l diskLab) replaceDisk(t *testing.T, image string) {
 	t.Helper()
 
-	l.Control(t, "stop", "node2")
+	l.On(t, 2, "down")
 	onMachine(t, "umount", l.point)
 	onMachine(t, "mount", "-o", "loop", image, l.point)
 	l.Control(t, "start", "node2")
 	l.awaitVanished(t, 1)
 }
 
-// awaitVanished waits until `status` on a node fails, and names the way to go on empty.
+// awaitVanished waits until `status` on a node names the way to go on empty. On the manager, that is an error.
 func (l diskLab) awaitVanished(t *testing.T, node int) {
 	t.Helper()
 
 	lab.Eventually(t, 2*time.Minute, "status names the vanished path", func() error {
 		out, err := l.Run("-H", l.Socket(node), "status")
 		text := strings.Join(strings.Fields(fmt.Sprint(out, " ", err)), " ")
-		if err == nil || !strings.Contains(text, "waits for "+l.point) || !strings.Contains(text, "--force "+l.ref) {
+		namesIt := strings.Contains(text, "waits for "+l.point) && strings.Contains(text, "--force "+l.ref)
+		if isManager := node == 1; !namesIt || (isManager && !strings.Contains(text, "error: service vault")) {
 			return fmt.Errorf("%s %w", out, lab.ErrOr(err))
 		}
-		t.Log(out)
 		return nil
 	})
 }
