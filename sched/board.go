@@ -199,7 +199,7 @@ func (b *board) set(o state.Object) {
 			r := newRevisionInfo(o)
 			r.clusterVolumes = b.clusterVolumes
 			r.defaultLog(b.logDriver())
-			r.followBinds(s.service, b.allNodes)
+			r.followBinds(s.service, b.allNodes, b.volumeSets)
 			s.revisions[o.SpecVersion] = r
 			r.data = b.data.AddSpec(o, r.constraints.Match)
 			b.touch(o.ServiceID)

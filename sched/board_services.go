@@ -53,7 +53,7 @@ func (b *board) setService(id string, s *state.Service) {
 		b.toPlace.retryAll = true
 	}
 	for _, r := range i.revisions {
-		if r.followBinds(s, b.allNodes) {
+		if r.followBinds(s, b.allNodes, b.volumeSets) {
 			b.toPlace.retryAll = true
 		}
 	}

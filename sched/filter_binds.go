@@ -26,6 +26,7 @@ type bindRule struct {
 	// that the swarm has created, because they bind a task only until that wait is over.
 	leavesCreated bool
 	nodes         iter.Seq[*state.Node] // all nodes of the swarm
+	sets          func() []*state.VolumeSet
 }
 
 // bindNeed is a path that a node has to have.
@@ -39,8 +40,10 @@ type bindNeed struct {
 
 // followBinds sets the revision's bindRule by the labels of its service, which may be nil. It reports whether that
 // changes the requirements for nodes.
-func (i *revisionInfo) followBinds(s *state.Service, nodes iter.Seq[*state.Node]) bool {
-	rule := bindRule{nodes: nodes}
+func (i *revisionInfo) followBinds(
+	s *state.Service, nodes iter.Seq[*state.Node], sets func() []*state.VolumeSet,
+) bool {
+	rule := bindRule{nodes: nodes, sets: sets}
 	if s != nil && state.HabitBinds.In(s.Spec.Labels) {
 		rule.needed = neededSources(i, s)
 		_, rule.leavesCreated = state.VolumeWait(s)
@@ -209,8 +212,22 @@ func (i *revisionInfo) describeSource(path string) string {
 	case found.silent != nil:
 		return text + " (" + found.silent.Name() + " has not yet looked for it)"
 	}
-	return text + " (create it, or correct the mount)"
+	return text + " (" + i.bindRule.remedy(path) + ")"
 }
+
+// remedy says what to do about a path that no node has. An empty directory would hide that there are snapshots of it.
+func (r *bindRule) remedy(path string) string {
+	for _, s := range r.sets() {
+		if member, _ := s.MemberAt(path); member != "" && s.HasSnapshots() {
+			return fmt.Sprintf("continue from a snapshot with `meshswarm volume restore %s@%s`, or create it to start "+
+				"empty", s.Paths[member], s.HolderName)
+		}
+	}
+	return "create it, or correct the mount"
+}
+
+// volumeSets returns the sets of the board's present view.
+func (b *board) volumeSets() []*state.VolumeSet { return b.view.VolumeSets() }
 
 // sourcesElsewhere returns the paths that a revision needs, and that a node is known to lack while another node has
 // them.

@@ -47,7 +47,7 @@ func (f setFilters) Refusal(n *state.Node, services []*state.Service, room bool)
 		b.set(s.Revision())
 		j := newFilterRun(b.services[s.ID].revisions[s.SpecVersion], f.now)
 		j.lenient = true
-		j.r.followBinds(s, f.allNodes)
+		j.r.followBinds(s, f.allNodes, f.view.VolumeSets)
 		for _, i := range j.r.filters {
 			if pipeline[i].asks != nil && !j.passes(i, node) {
 				return reason.Sprintf("%s: %s", s.Spec.Name, pipeline[i].why(j, node))
