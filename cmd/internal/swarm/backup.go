@@ -26,7 +26,7 @@ import (
 const PassphraseUsage = "File with the passphrase or key, - for standard input (default: ask on the terminal)"
 
 const backupDescription = "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of " +
-	"its state after each change, and\nof the volumes and project paths of all services every hour. They " +
+	"its state after each change, and\nof the volumes and writable paths of all services every hour. They " +
 	"include the images that no registry has.\nRun it again to change the credentials, with the same key= line " +
 	"and passphrase. To change those, use --stop first.\n" +
 	"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +

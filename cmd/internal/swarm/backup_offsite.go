@@ -116,7 +116,7 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 		}
 	}
 	if included.Volumes {
-		fmt.Fprintln(p.Out, "The volumes and project paths of all services are backed up, by default every hour. "+
+		fmt.Fprintln(p.Out, "The volumes and writable paths of all services are backed up, by default every hour. "+
 			"Their nodes also keep the\nsnapshots, which takes disk space. `x-backup: false` leaves a service or a "+
 			"mount out.")
 	} else {
