@@ -80,17 +80,11 @@ func (b *Backend) UpdateService(
 			return nil, err
 		}
 		s.RegistryAuth = cmp.Or(auth, authFrom(old, opts))
-		if err := b.checkService(v, s, old); err != nil {
-			return nil, err
-		}
-		if err := checkDataStays(v, s, old, rollback); err != nil {
-			return nil, err
-		}
-		shared, err := b.writerWarnings(v, &s.Spec)
+		notes, err := b.checkUpdate(v, s, old, rollback)
 		if err != nil {
 			return nil, err
 		}
-		changeWarnings = slices.Concat(kept, closed, b.updateWarnings(v, s, old), shared)
+		changeWarnings = slices.Concat(kept, closed, notes)
 		stackWarnings := b.followStack(v, s, old)
 		changeWarnings = append(changeWarnings, stackWarnings...)
 		s.KeepPorts(old, revisionsOf(v, old))
@@ -117,6 +111,22 @@ func (b *Backend) forUpdate(id string, spec swarm.ServiceSpec, rollback bool) (*
 	own := *b
 	own.guardChange = siteguard.Rollback
 	return &own, nil
+}
+
+// checkUpdate checks the change of a service from old to s, and returns what the user should know about it.
+func (b *Backend) checkUpdate(v state.View, s, old *state.Service, rollback bool) (warnings []string, _ error) {
+	if err := b.checkService(v, s, old); err != nil {
+		return nil, err
+	}
+	if err := checkDataStays(v, s, old, rollback); err != nil {
+		return nil, err
+	}
+
+	shared, err := b.writerWarnings(v, &s.Spec)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(b.updateWarnings(v, s, old), shared), nil
 }
 
 // updateWarnings returns what the user should know about a valid change of a service from old to s.
