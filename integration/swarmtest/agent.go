@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/agent/volume/lease"
 	"github.com/meshswarm/meshswarm/agent/worker"
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -50,6 +51,7 @@ type agent struct {
 	facts         *facts.Facts
 	volumes       *volume.Node
 	ledger        *volume.Ledger
+	directories   *directories.Record
 	worker        *worker.Worker
 	session       *dispatch.Client
 	connected     atomic.Bool
@@ -136,6 +138,7 @@ func (a *agent) buildNetwork() (err error) {
 }
 
 func (a *agent) buildSession() (err error) {
+	a.directories = a.newDirectories()
 	a.ledger = a.newLedger()
 
 	withoutDisk := a.settings
@@ -143,10 +146,10 @@ func (a *agent) buildSession() (err error) {
 	a.facts = facts.New(facts.Config{
 		Settings:   withoutDisk,
 		Level:      func() int { return state.Level },
-		Engine:     reportedEngine{a.node.engine, a.ledger},
+		Engine:     reportedEngine{a.node.engine, a.ledger, a.directories},
 		StartError: func() string { return "" },
 		HasSets:    func() bool { return a.volumes.HasSets() },
-		Measure:    a.node.disk.measure,
+		Measure:    a.measure,
 		MeshKey:    a.node.meshKey,
 		Trusts:     a.identity().Trusts,
 		Changed:    func() { a.session.Refresh() },
@@ -223,6 +226,8 @@ func (a *agent) newVolumes() *volume.Node {
 		Attached: func() []string { return slices.Collect(maps.Keys(engine.running())) },
 		Now:      a.uptime,
 		Logger:   a.log,
+
+		Directories: a.directories,
 	})
 }
 

@@ -9,18 +9,24 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/volume"
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// This file connects the record of the node's volumes, as agent/node_volumes.go does.
+// This file connects the records of the node's volumes and directories, as agent/node_volumes.go does.
 
 func (a *agent) leader() manager.Client { return manager.Client{RPC: a.client, Managers: a.managers()} }
+
+func (a *agent) newDirectories() *directories.Record {
+	file := a.settings.Path(directories.File)
+	return directories.New(directories.Config{File: file, Look: a.node.disk.look, Logger: a.log})
+}
 
 func (a *agent) newLedger() *volume.Ledger {
 	return volume.NewLedger(volume.LedgerConfig{
 		NodeID:      a.node.ID,
 		Dir:         a.settings.Path(datadir.Snapshots),
-		Engine:      a.node.engine,
+		Engine:      engineWithDirectories{a.node.engine, a.directories},
 		Assignments: a.assignments.Get,
 		Needs:       a.leader().VolumeNeeds,
 		Changed:     func() { a.facts.VolumesChanged() },
@@ -28,10 +34,22 @@ func (a *agent) newLedger() *volume.Ledger {
 	})
 }
 
+// engineWithDirectories implements volume.Engine.
+type engineWithDirectories struct {
+	*engine
+	directories *directories.Record
+}
+
+func (e engineWithDirectories) DataPaths(context.Context) ([]state.DataPath, error) {
+	paths, err := e.directories.Paths()
+	return append(paths, e.unnamedPaths()...), err
+}
+
 // reportedEngine is the engine as the node reports it: with the volumes that have vanished.
 type reportedEngine struct {
 	*engine
-	ledger *volume.Ledger
+	ledger      *volume.Ledger
+	directories *directories.Record
 }
 
 func (e reportedEngine) DataVolumes(ctx context.Context) ([]state.Volume, error) {
@@ -42,7 +60,23 @@ func (e reportedEngine) DataPaths(ctx context.Context) ([]state.DataPath, error)
 	return e.ledger.DataPaths(ctx)
 }
 
-// admit returns an error while a task must not get its volumes.
+func (e reportedEngine) BindSource(_ context.Context, path string) (state.BindSource, error) {
+	if e.node.disk.look(path).Content == directories.Missing {
+		return e.directories.Source(path, state.SourceMissing)
+	}
+	return e.directories.Source(path, state.SourcePresent)
+}
+
+// measure implements facts.Config.Measure.
+func (a *agent) measure(ctx context.Context, path string, limit int64) (int64, error) {
+	if err := a.volumes.CheckPath(ctx, path); err != nil {
+		return 0, err
+	}
+	return a.node.disk.measure(path, limit)
+}
+
+// admit returns an error while a task must not get its volumes. Otherwise it records the task's directories, whose
+// paths have no templates here.
 func (n *Node) admit(ctx context.Context, t state.AssignedTask) error {
 	a := n.agent.Load()
 	if a == nil {
@@ -52,7 +86,10 @@ func (n *Node) admit(ctx context.Context, t state.AssignedTask) error {
 	if err := a.volumes.Admit(ctx, t); err != nil {
 		return err
 	}
-	return a.ledger.Admit(ctx, t)
+	if err := a.ledger.Admit(ctx, t); err != nil {
+		return err
+	}
+	return a.directories.Note(t)
 }
 
 // removeVolume removes a volume on purpose, with the containers of ended tasks that mount it.
@@ -68,6 +105,9 @@ func (a *agent) removeVolume(ctx context.Context, name string) error {
 // removeOrGiveUp is the node's part of `meshswarm volume rm`.
 func (a *agent) removeOrGiveUp(ctx context.Context, name string) error {
 	if hadVanished, err := a.ledger.GiveUp(ctx, name); hadVanished || err != nil {
+		return err
+	}
+	if hadVanished, err := a.volumes.GiveUpPath(ctx, name); hadVanished || err != nil {
 		return err
 	}
 	return a.removeVolume(ctx, name)

@@ -1,6 +1,7 @@
 package swarmtest
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -98,6 +99,43 @@ func (s *Swarm) StoredObjects() map[string][sha256.Size]byte {
 		return err
 	}))
 	return objects
+}
+
+// NewestBackup returns what the newest off-site snapshot has of a node's volume or directory. It is zero if there is
+// no such snapshot.
+func (s *Swarm) NewestBackup(n *Node, source string) Write {
+	s.Helper()
+	set, member := setWith(s.View(), n, source)
+	if set == nil {
+		return Write{}
+	}
+
+	ctx := s.Context()
+	store, err := snapshot.ParseOffSite(s.StoreFile())
+	s.Must(err)
+	newest, err := store.Newest(ctx, set.ID)
+	s.Must(err)
+	if newest == nil || !newest.Has(member) {
+		return Write{}
+	}
+
+	repository, err := store.Find(ctx, newest)
+	s.Must(err)
+	read := &incoming{volumes: []memoryVolume{{Name: member}}}
+	s.Must(snapshot.Restore(ctx, repository, newest.ID, map[string]string{member: member}, read))
+	return s.parseWrite(read.volumes[0].File)
+}
+
+// setWith returns the set that has a node's volume or directory, or nil, and its name there.
+func setWith(view state.View, n *Node, source string) (_ *state.VolumeSet, member string) {
+	for _, set := range view.VolumeSets() {
+		for _, name := range set.Volumes {
+			if set.Holder == n.ID && cmp.Or(set.Paths[name], name) == source {
+				return set, name
+			}
+		}
+	}
+	return nil, ""
 }
 
 // newKeeper constructs what makes the swarm's backups while this node leads.

@@ -21,7 +21,9 @@ type ledger struct {
 	all      []*dataset
 	// directories has the last write of a task or the user to each directory of a machine.
 	directories map[volumeKey]Write
-	hasFailed   bool
+	// mayShare is set while the user has confirmed that another stack writes to the services' data.
+	mayShare  bool
+	hasFailed bool
 }
 
 // dataset is the files of one service at one of its data mounts, through all moves and restores.
@@ -78,7 +80,11 @@ func (l *ledger) see(c Container, m Mount, found, written Write) {
 	}
 
 	a := l.apps[c.Task.Task.ServiceName]
-	if slices.Contains(l.replaced, c.Node.swarm) || !slices.Contains(a.data, m.Target) {
+	if a == nil {
+		l.checkStrangerLocked(c, m)
+		return
+	}
+	if slices.Contains(l.replaced, c.Node.swarm) || !slices.Contains(a.data, m.Target) || m.Source == restoredVolume {
 		return
 	}
 
@@ -92,6 +98,27 @@ func (l *ledger) see(c Container, m Mount, found, written Write) {
 	d.writes = append(d.upTo(found.Time.Add(1)), written.Time)
 	d.floor = written.Time
 	d.isAdrift = false
+}
+
+// checkStrangerLocked fails if a task of another stack has written to a dataset, and the user has not confirmed that.
+func (l *ledger) checkStrangerLocked(c Container, m Mount) {
+	for _, d := range l.all {
+		if d.node == c.Node && d.source == m.Source && !l.mayShare {
+			l.failLocked("task %s writes to %s, which nobody has confirmed", c.Task.Task.Name(), d)
+		}
+	}
+}
+
+// allowSharing lets other stacks write to the datasets until end is called.
+func (l *ledger) allowSharing() (end func()) {
+	set := func(to bool) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.mayShare = to
+	}
+
+	set(true)
+	return func() { set(false) }
 }
 
 func isPath(source string) bool { return strings.HasPrefix(source, "/") }
@@ -183,14 +210,8 @@ func (l *ledger) lose(view state.View, isLost func(*dataset) bool, survives func
 
 // setIn returns the set that has the dataset's volume or directory, or nil.
 func (d *dataset) setIn(view state.View) *state.VolumeSet {
-	for _, set := range view.VolumeSets() {
-		paths := slices.Collect(maps.Values(set.Paths))
-		has := slices.Contains(set.Volumes, d.source) || slices.Contains(paths, d.source)
-		if has && set.Holder == d.node.ID {
-			return set
-		}
-	}
-	return nil
+	set, _ := setWith(view, d.node, d.source)
+	return set
 }
 
 // lastCopied returns the time of the newest copy on a place that survives, or zero. set may be nil.

@@ -35,14 +35,21 @@ func anywhere(string) bool              { return true }
 // isInUse reports whether a task is writing to a dataset.
 func isInUse(d *dataset) bool { return time.Since(d.last()) < time.Second }
 
+// powerOff powers off some nodes that will return. Only a service that asks for a failover may lose writes meanwhile.
+func (s *dataStory) powerOff(nodes ...*Node) {
+	view := s.View()
+	for _, n := range nodes {
+		n.PowerOff()
+		s.ledger.lose(view, func(d *dataset) bool { return d.node == n && d.app.failsOver() }, besides(n))
+	}
+}
+
 // reboot lets a node stay away for minutes. A service with only a cache goes on elsewhere, and so does one that asks
 // for a failover. The others wait for their data, and `status` says so.
 func (s *dataStory) reboot() {
 	n := s.pickVictim()
 	hadData := s.ledger.datasets(func(d *dataset) bool { return d.node == n && isInUse(d) })
-	view := s.View()
-	n.PowerOff()
-	s.ledger.lose(view, func(d *dataset) bool { return d.node == n && d.app.failsOver() }, besides(n))
+	s.powerOff(n)
 
 	s.Eventually(rescheduleTime, "the service with only a cache goes on",
 		func() error { return s.checkRunning(s.apps[0]) })
@@ -106,6 +113,58 @@ func (s *dataStory) deleteVolume() {
 	bringBack()
 }
 
+// unmountDisk lets a directory with data vanish during a reboot, or while the stack is stopped. Its task waits until
+// the disk is mounted again, and the backup keeps its files.
+func (s *dataStory) unmountDisk() {
+	candidates := s.ledger.datasets(func(d *dataset) bool { return isInUse(d) && isPath(d.source) })
+	if len(candidates) == 0 {
+		return
+	}
+	d := pick(s.story, candidates...)
+	unmount := pick(s.story, d.node.Unmount, d.node.UnmountParent)
+
+	resume := d.node.Start
+	if d.app.isLoose || s.chance(2) {
+		s.powerOff(d.node)
+	} else {
+		resume = s.stopStack()
+	}
+	mountAgain := unmount(d.source)
+	s.Pass(pick(s.story, 0, s.upTo(2*reportTime)))
+	resume()
+
+	s.Pass(rescheduleTime)
+	s.awaitError(d.app.name())
+	if s.hasBackups || s.chance(2) {
+		s.checkBackupWithoutDisk(d)
+	}
+
+	s.Pass(s.upTo(2 * state.UnnamedWait))
+	mountAgain()
+}
+
+// checkBackupWithoutDisk fails if the backup has lost a dataset whose disk is not mounted, or passes a rehearsal
+// without it.
+func (s *dataStory) checkBackupWithoutDisk(d dataset) {
+	hadFiles := s.hasBackups && s.NewestBackup(d.node, d.source).Origin == d.origin
+	s.keepBackups()
+	s.Pass(reportTime)
+
+	if set := d.setIn(s.View()); set != nil {
+		_, err := s.Leader().API().TakeSnapshot(s.Context(), api.ExactRef(set))
+		s.Notef("the user asks for a snapshot of %s: error %v", d.source, err)
+		s.Pass(reportTime)
+	}
+	report := s.Leader().Rehearse()
+
+	switch hasFiles := s.NewestBackup(d.node, d.source).Origin == d.origin; {
+	case hadFiles && !hasFiles:
+		s.Errorf("the newest backup of %s no longer has its files", &d)
+	case report.Passed && !hasFiles:
+		s.Errorf("the rehearsal passes, although the backup lacks %s", &d)
+	}
+}
+
 // rehearse expects the rehearsal to pass, and to list what the backup leaves out.
 func (s *dataStory) rehearse() {
 	s.keepBackups()
@@ -121,6 +180,8 @@ func (s *dataStory) rehearse() {
 			}
 		}
 	}
+
+	s.surveyBackup()
 }
 
 // strand excuses the services whose user has exempted the data that is now lost. They still must not start empty.

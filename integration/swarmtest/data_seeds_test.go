@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/state"
@@ -23,35 +24,57 @@ const (
 	rescheduleTime = 45 * time.Second
 )
 
-// TestDataSeeds draws services with every kind of mount (data_services_test.go), and mixes stops, prunes and moves with
-// lost nodes and recoveries (data_losses_test.go). No task may find less than was last copied, or lose any write while
-// its node exists (data_ledger_test.go). A rehearsal that has passed has to be followed by a whole recovery.
+// TestDataSeeds draws services with every kind of mount (data_services_test.go). It mixes stops, prunes and moves with
+// lost disks, lost nodes and recoveries (data_losses_test.go), and with second writers (data_writers_test.go). No task
+// may find less than was last copied, or lose any write while its node exists (data_ledger_test.go). A rehearsal that
+// has passed has to be followed by a whole recovery.
+//
+// Each seed runs twice: with familiar images and paths, and with random names. The swarm has to keep, await and back up
+// the same mounts in both (data_names_test.go).
 //
 //test:tags data-seeds
 func TestDataSeeds(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	for _, seed := range seeds(1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			random := rand.New(rand.NewPCG(seed, 0))
-			size := Size{Managers: 1, Workers: 3}
-			if seed%6 >= 4 { // these take twice as long
-				size = Size{Managers: 3, Workers: 1}
+			var familiar, random treatment
+			t.Run("familiar", func(t *testing.T) { familiar = runDataStory(t, seed, familiarNames{}) })
+			t.Run("random", func(t *testing.T) { random = runDataStory(t, seed, randomNames{seed}) })
+			if familiar == nil || random == nil { // it has failed, or -run has skipped it
+				return
 			}
 
-			Run(t, size, func(s *Swarm) {
-				s.Notef("go test ./integration/swarmtest -run DataSeeds -count 10 -args -seed %d -seeds 1", seed)
-				(&dataStory{story: &story{Swarm: s, rand: random}, isOnNode: seed%2 == 1}).run()
-			})
+			if diff := cmp.Diff(familiar, random); diff != "" {
+				t.Errorf("the names make a difference (-familiar +random):\n%s", diff)
+			}
 		})
 	}
 }
 
-// dataStory is the run of one seed. Its Swarm changes with each recovery.
+func runDataStory(t *testing.T, seed uint64, names names) treatment {
+	size := Size{Managers: 1, Workers: 3}
+	if seed%6 >= 4 { // these take twice as long
+		size = Size{Managers: 3, Workers: 1}
+	}
+
+	seen := treatment{}
+	Run(t, size, func(s *Swarm) {
+		s.Notef("go test ./integration/swarmtest -run DataSeeds -count 10 -args -seed %d -seeds 1", seed)
+		d := &dataStory{story: &story{Swarm: s}, seed: seed, names: names, isOnNode: seed%2 == 1, treatment: seen}
+		d.run()
+	})
+	return seen
+}
+
+// dataStory is one run of a seed. Its Swarm changes with each recovery.
 type dataStory struct {
 	*story
+	seed  uint64
+	names names
 	// isOnNode says whether the project is deployed on the first manager, or from a laptop.
 	isOnNode   bool
 	apps       []*app
 	ledger     *ledger
+	treatment  treatment
 	hasBackups bool
 	// removed is the node that the swarm has lost for good, or nil.
 	removed *Node
@@ -70,7 +93,10 @@ func (s *dataStory) managers() []*Node {
 }
 
 func (s *dataStory) run() {
+	s.rand = rand.New(rand.NewPCG(s.seed, 0))
 	s.apps = s.drawApps()
+	mishaps := s.drawMishaps()
+
 	s.ledger = newLedger(s.Swarm)
 	for _, a := range s.apps {
 		s.ledger.apps[a.name()] = a
@@ -82,23 +108,40 @@ func (s *dataStory) run() {
 	}
 	s.createApps()
 
-	mishaps := []func(){s.stopAndPrune, s.deleteVolume, s.move, s.drain, s.reboot, s.reboot, s.loseNode, s.deployApps}
-	s.rand.Shuffle(len(mishaps), func(i, j int) { mishaps[i], mishaps[j] = mishaps[j], mishaps[i] })
-	mishaps = slices.Insert(mishaps, s.rand.IntN(len(mishaps)+1), s.loseEverything)
-	if s.chance(3) {
-		mishaps = append(mishaps, s.loseEverything)
-	}
-
-	for _, mishap := range mishaps {
+	for i, mishap := range mishaps {
+		// How many numbers a mishap draws depends on where tasks run. The next one begins alike in both runs.
+		s.rand = rand.New(rand.NewPCG(s.seed, uint64(i+1)))
 		s.settle()
 		mishap()
 	}
 	s.settle()
 }
 
+// drawMishaps returns the steps of the story. The survey precedes the losses, which leave each run with other data.
+func (s *dataStory) drawMishaps() []func() {
+	mishaps := []func(){
+		s.stopAndPrune, s.deleteVolume, s.unmountDisk, s.move, s.drain, s.reboot, s.reboot, s.deployApps,
+		s.deployStaging, s.runWithRestored,
+	}
+	s.rand.Shuffle(len(mishaps), func(i, j int) { mishaps[i], mishaps[j] = mishaps[j], mishaps[i] })
+
+	firstLoss := len(mishaps)
+	for _, loss := range []func(){s.loseNode, s.loseEverything} {
+		at := s.rand.IntN(len(mishaps) + 1)
+		mishaps = slices.Insert(mishaps, at, loss)
+		firstLoss = min(firstLoss, at)
+	}
+	mishaps = slices.Insert(mishaps, s.rand.IntN(firstLoss+1), s.survey)
+
+	if s.chance(3) {
+		mishaps = append(mishaps, s.loseEverything)
+	}
+	return mishaps
+}
+
 func (s *dataStory) prepareMachines() {
 	for _, n := range s.Nodes {
-		n.MakeDirectory(sharedDir)
+		n.MakeDirectory(s.names.path(sharedDir))
 	}
 }
 
@@ -133,7 +176,9 @@ func (s *dataStory) endIfFailed() {
 func (s *dataStory) checkRunning(apps ...*app) error {
 	tasks := map[string]int{}
 	for _, c := range s.reachable() {
-		tasks[c.Task.Task.ServiceName]++
+		if !c.Task.Task.Hook {
+			tasks[c.Task.Task.ServiceName]++
+		}
 	}
 
 	for _, a := range apps {
@@ -239,7 +284,7 @@ func (s *dataStory) move() {
 
 		task := tasks[0]
 		m, to := pick(s.story, task.Mounts...), pick(s.story, s.alive()...)
-		if isPath(m.Source) || m.Target == cacheDir {
+		if isPath(m.Source) || m.Source == "" || m.Target == cacheDir {
 			continue
 		}
 
@@ -264,10 +309,14 @@ func (s *dataStory) move() {
 // drain drains a node for a while. Its tasks leave with their data, or wait for it.
 func (s *dataStory) drain() {
 	n := pick(s.story, s.alive()...)
-	s.Notef("the user drains %s", n)
-	s.Must(s.Leader().SetAvailability(s.Context(), n, swarm.NodeAvailabilityDrain))
+	s.setAvailability(swarm.NodeAvailabilityDrain, n)
 	s.Pass(s.upTo(2 * state.UnnamedWait))
+	s.setAvailability(swarm.NodeAvailabilityActive, n)
+}
 
-	s.Notef("the user activates %s", n)
-	s.Must(s.Leader().SetAvailability(s.Context(), n, swarm.NodeAvailabilityActive))
+func (s *dataStory) setAvailability(to swarm.NodeAvailability, nodes ...*Node) {
+	for _, n := range nodes {
+		s.Notef("the user sets the availability of %s to %s", n, to)
+		s.Must(s.Leader().SetAvailability(s.Context(), n, to))
+	}
 }

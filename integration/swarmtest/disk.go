@@ -32,6 +32,7 @@ type files struct {
 	mu          sync.Mutex
 	volumes     map[string]*memoryVolume
 	directories map[string]*directory     // by path
+	scanned     map[string]string         // the directory.id that last had files, by path
 	sealed      map[string][]memoryVolume // by tag
 	pauses      map[string]int            // by Mount.Source
 }
@@ -51,6 +52,7 @@ func newMemoryDisk(fault *Fault, changed func()) *memoryDisk {
 	return &memoryDisk{fault: fault, changed: changed, files: &files{
 		volumes:     map[string]*memoryVolume{},
 		directories: map[string]*directory{},
+		scanned:     map[string]string{},
 		sealed:      map[string][]memoryVolume{},
 		pauses:      map[string]int{},
 	}}
@@ -166,6 +168,9 @@ func (d *memoryDisk) Scan(ctx context.Context, names []string, sink snapshot.Sin
 		return err
 	}
 	for _, v := range found {
+		if err := d.checkSameRoot(d.paths[v.Name]); err != nil {
+			return err
+		}
 		if err := v.send(sink); err != nil {
 			return err
 		}

@@ -1,80 +1,91 @@
 package swarmtest
 
 import (
-	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"time"
 
 	"github.com/docker/docker/api/types/mount"
-	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
+	"github.com/meshswarm/meshswarm/agent/worker/directories"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 // directory is a directory of a machine, with one file.
 type directory struct {
 	file string
-	// record is set if the directory was created for a task, or has the data of its service.
-	record *state.DataPath
+	// id stands for its inode and birth time.
+	id string
 }
+
+func newDirectory() *directory { return &directory{id: state.NewID()} }
 
 // MakeDirectory creates an empty directory on the machine, as its user would.
 func (n *Node) MakeDirectory(path string) {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
 	if n.disk.directories[path] == nil {
-		n.disk.directories[path] = &directory{}
+		n.disk.directories[path] = newDirectory()
 	}
 }
 
-// mountDirectory creates the source of a bind mount if the mount asks for that, and records its first writer.
-func (d *memoryDisk) mountDirectory(path string, m mount.Mount, t state.Task) error {
+// Unmount takes away the disk that is mounted at a directory, which no task may be using. An empty one remains.
+func (n *Node) Unmount(path string) (mountAgain func()) {
+	return n.replaceDirectory(path, newDirectory())
+}
+
+// UnmountParent is Unmount for a disk that is mounted further up, so that the directory is missing.
+func (n *Node) UnmountParent(path string) (mountAgain func()) { return n.replaceDirectory(path, nil) }
+
+func (n *Node) replaceDirectory(path string, with *directory) (undo func()) {
+	n.note("the disk with %s is unmounted", path)
+	d := n.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.directories[path] == nil {
-		if m.BindOptions == nil || !m.BindOptions.CreateMountpoint {
-			return fmt.Errorf("bind source path does not exist: %s", path)
-		}
-		record := state.DataPath{Kind: state.PathDirectory, Path: path, Created: time.Now().Unix(), Unused: true}
-		d.directories[path] = &directory{record: &record}
+	onDisk := d.directories[path]
+	delete(d.directories, path)
+	if with != nil {
+		d.directories[path] = with
 	}
 
-	record := d.directories[path].record
-	leavesData := !m.ReadOnly && t.Slot > 0
-	if record != nil && record.Unused && leavesData {
-		record.Service, record.Slot = t.ServiceName, t.Slot
-		record.Unused = false
+	return func() {
+		n.note("the disk with %s is mounted again", path)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.directories[path] = onDisk
+	}
+}
+
+// checkSameRoot fails if an empty directory has replaced one in which a scan has found files, as package copier does.
+func (d *memoryDisk) checkSameRoot(path string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	dir, hadFiles := d.directories[path], d.scanned[path]
+	switch {
+	case dir == nil:
+	case dir.file != "":
+		d.scanned[path] = dir.id
+	case hadFiles != "" && hadFiles != dir.id:
+		return fmt.Errorf("an empty directory has replaced %q, which had files", path)
 	}
 	return nil
 }
 
-// recordDataDirectories records the directories of the user in which a task keeps its service's own data.
-func (d *memoryDisk) recordDataDirectories(t state.AssignedTask) {
+// mountDirectory creates the source of a bind mount if the mount asks for that.
+func (d *memoryDisk) mountDirectory(path string, m mount.Mount) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	spec := &swarm.ServiceSpec{TaskTemplate: t.Spec}
-	spec.Name, spec.Labels = t.Task.ServiceName, t.ServiceLabels
-	for _, data := range state.DataOf(spec, nil) {
-		path := t.ExpandPath(data.Path, swarm.NodeDescription{})
-		dir := d.directories[path]
-		leavesData := data.IsOwn() && !data.ReadOnly && t.Task.Slot > 0
-		if dir == nil || dir.record != nil || !leavesData {
-			continue
-		}
-
-		dir.record = &state.DataPath{
-			Kind:    state.PathDirectory,
-			Path:    path,
-			Service: t.Task.ServiceName,
-			Slot:    t.Task.Slot,
-			Created: time.Now().Unix(),
-		}
+	if d.directories[path] != nil {
+		return nil
 	}
+	if m.BindOptions == nil || !m.BindOptions.CreateMountpoint {
+		return fmt.Errorf("bind source path does not exist: %s", path)
+	}
+
+	d.directories[path] = newDirectory()
+	return nil
 }
 
 // fillDirectoryLocked puts a restored path in place, if that is still missing or empty.
@@ -84,27 +95,15 @@ func (d *memoryDisk) fillDirectoryLocked(v memoryVolume) error {
 		return fmt.Errorf("%s %w", v.path, disk.ErrExists)
 	case isOccupied:
 	case d.directories[v.path] == nil:
-		d.directories[v.path] = &directory{file: v.File}
+		d.directories[v.path] = &directory{id: state.NewID(), file: v.File}
 	default:
 		d.directories[v.path].file = v.File
 	}
 	return nil
 }
 
-// recordedPaths returns the directories with a record that tasks write to.
-func (d *memoryDisk) recordedPaths() (paths []state.DataPath) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, path := range slices.Sorted(maps.Keys(d.directories)) {
-		if record := d.directories[path].record; record != nil && !record.Unused {
-			paths = append(paths, *record)
-		}
-	}
-	return paths
-}
-
-// measure implements facts.Config.Measure.
-func (d *memoryDisk) measure(_ context.Context, path string, limit int64) (int64, error) {
+// measure returns the size of a directory, up to limit.
+func (d *memoryDisk) measure(path string, limit int64) (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -115,16 +114,17 @@ func (d *memoryDisk) measure(_ context.Context, path string, limit int64) (int64
 	return min(int64(len(dir.file)), limit), nil
 }
 
-func (d *memoryDisk) bindSource(path string) state.BindSource {
+// look implements directories.Config.Look. Each directory counts as being on a disk of its own.
+func (d *memoryDisk) look(path string) directories.Found {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	dir := d.directories[path]
-	switch {
+	switch dir := d.directories[path]; {
 	case dir == nil:
-		return state.SourceMissing
-	case dir.record != nil && dir.record.Unused && dir.file == "":
-		return state.SourceDoubtful
+		return directories.Found{Content: directories.Missing, ID: "the root directory"}
+	case dir.file == "":
+		return directories.Found{Content: directories.Empty, ID: dir.id}
+	default:
+		return directories.Found{Content: directories.Filled, ID: dir.id}
 	}
-	return state.SourcePresent
 }

@@ -135,6 +135,13 @@ func (d *memoryDisk) keptPaths() (paths []state.DataPath) {
 	return paths
 }
 
+// FillVolume creates a volume with some files on the node, as `meshswarm volume restore --as` does.
+func (n *Node) FillVolume(name string, files Write) {
+	_, err := n.engine.createVolume(n.swarm.Context(), name, nil)
+	n.swarm.Must(err)
+	n.disk.write(name, func(string) string { return n.swarm.formatWrite(files) })
+}
+
 // DeleteVolume deletes a volume behind the node's back, together with the containers of ended tasks. The node notices
 // that when it next looks at its engine. bringBack lets the volume reappear, as when a disk is mounted again.
 func (n *Node) DeleteVolume(name string) (bringBack func()) {

@@ -15,7 +15,7 @@
 //
 //	network.go, conn.go  TCP between the machines and between their mesh addresses
 //	engine*.go           containers, which do what their arguments say, and write to their mounts (mounts.go)
-//	disk*.go             volumes and directories with one file each, and the time that Raft's writes take
+//	disk*.go             volumes and directories with one file each, unmounted disks, and the time of Raft's writes
 //
 // The off-site store is a real directory (backups.go). Swarm.Recover restores it on new machines, and the old ones can
 // return beside them (recovery.go).

@@ -15,6 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
+const migrationTime = "2s"
+
 // Container is a container that a node has started.
 type Container struct {
 	Node    *Node
@@ -29,7 +31,11 @@ type Container struct {
 func (c Container) Running() bool { return c.Node.engine.containers.Running(c.Task.Task.ID) }
 
 // engine adds faults, volumes and reboots to a workertest.Engine, and has every image. A container runs until it is
-// stopped, unless its arguments are "exit CODE", or "sleep DURATION" for one that then succeeds.
+// stopped, unless it has one of these arguments:
+//
+//	exit CODE        it ends at once
+//	sleep DURATION   it then succeeds
+//	migrate VERSION  it succeeds after migrationTime, and its writes leave that Write.Schema
 type engine struct {
 	worker.Executor
 	node       *Node
@@ -74,8 +80,13 @@ func (e *engine) existing() []Container {
 func (e *engine) running() map[string]Container {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	running := maps.Clone(e.created)
-	maps.DeleteFunc(running, func(_ string, c Container) bool { return !c.Running() })
+
+	running := map[string]Container{}
+	for id := range e.created {
+		if e.containers.Running(id) {
+			running[id] = e.created[id]
+		}
+	}
 	return running
 }
 
@@ -186,10 +197,23 @@ func (c *controller) Start(ctx context.Context) error {
 	}
 	e.started = append(e.started, &Container{Node: e.node, Task: c.task, Started: time.Now(), Mounts: mounts})
 	e.node.note("starts %s", c.task.Task.Name())
-	if args := c.task.Spec.ContainerSpec.Args; len(args) == 2 && args[0] == "sleep" {
-		return c.exitAfter(args[1])
+
+	if duration := argument(c.task, "sleep"); duration != "" {
+		return c.exitAfter(duration)
+	}
+	if argument(c.task, "migrate") != "" {
+		return c.exitAfter(migrationTime)
 	}
 	return err
+}
+
+// argument returns the word after a task's command, or "" if the task has another command.
+func argument(t state.AssignedTask, command string) string {
+	args := t.Spec.ContainerSpec.Args
+	if len(args) != 2 || args[0] != command {
+		return ""
+	}
+	return args[1]
 }
 
 func (c *controller) exitAfter(duration string) error {

@@ -88,7 +88,7 @@ func (n *Node) PruneContainers() {
 	}
 }
 
-// DataVolumes and the next three methods are for the node's facts. The node asks every 20 s, and when a task is
+// DataVolumes and the next two methods are for the node's facts. The node asks every 20 s, and when a task is
 // prepared or has ended. Only then does it learn that a task has written to an unnamed volume.
 func (e *engine) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 	if err := e.call(ctx); err != nil {
@@ -97,7 +97,7 @@ func (e *engine) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 	return e.node.disk.list(), nil
 }
 
-func (e *engine) DataPaths(context.Context) ([]state.DataPath, error) {
+func (e *engine) unnamedPaths() []state.DataPath {
 	kept := e.node.disk.keptPaths()
 	for i, p := range kept {
 		kept[i].Provisional = p.Unused && len(e.users(p.Volume)) > 0
@@ -114,11 +114,7 @@ func (e *engine) DataPaths(context.Context) ([]state.DataPath, error) {
 	}
 	slices.SortFunc(dropped, func(a, b state.DataPath) int { return cmp.Compare(a.Service+a.Path, b.Service+b.Path) })
 
-	return slices.Concat(e.node.disk.recordedPaths(), kept, dropped), nil
+	return append(kept, dropped...)
 }
 
 func (e *engine) VolumesDir() string { return "" }
-
-func (e *engine) BindSource(_ context.Context, path string) (state.BindSource, error) {
-	return e.node.disk.bindSource(path), nil
-}

@@ -5,7 +5,6 @@ import (
 	"path"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -15,7 +14,7 @@ import (
 )
 
 // Mount is a place on its machine's disk where a container has files. Containers write to all their writable mounts,
-// except those below /etc.
+// except those with their image's settings (DeclareSettings).
 type Mount struct {
 	Target string
 	// Source is the name of a volume, or a path of the machine. It is empty for an unnamed volume that is not kept.
@@ -47,11 +46,16 @@ func (s *Swarm) DeclareVolumes(image string, paths ...string) {
 	s.imageVolumes.Store(image, declared)
 }
 
+// DeclareSettings names the paths that an image's program only reads, even if their mounts are writable.
+func (s *Swarm) DeclareSettings(image string, paths ...string) { s.imageSettings.Store(image, paths) }
+
 // prepareMounts creates the volumes and directories that a task lacks, as agent/worker/executor does.
 func (n *Node) prepareMounts(t state.AssignedTask) (mounts []Mount, _ error) {
 	defer n.disk.changed()
 	spec := t.Spec.ContainerSpec
 	names := state.NewPlaceholders(&t.Task, t.ServiceLabels, n.Name, swarm.Platform{})
+	stored, _ := n.swarm.imageSettings.Load(spec.Image)
+	settings, _ := stored.([]string)
 
 	for _, m := range spec.Mounts {
 		source, err := names.Expand(m.Source)
@@ -60,12 +64,12 @@ func (n *Node) prepareMounts(t state.AssignedTask) (mounts []Mount, _ error) {
 		}
 
 		prepared := Mount{Target: path.Clean(m.Target), Source: source}
-		prepared.isWritten = !m.ReadOnly && !strings.HasPrefix(m.Target, "/etc/")
+		prepared.isWritten = !m.ReadOnly && !slices.Contains(settings, prepared.Target)
 
 		switch {
 		case m.Type == mount.TypeBind:
 			prepared.isOfNode = true
-			err = n.disk.mountDirectory(source, m, t.Task)
+			err = n.disk.mountDirectory(source, m)
 		case slices.Contains(state.LocalVolumes(spec), m.Source):
 			prepared.isOfNode = source == m.Source && hasVolumesPerNode(t)
 			err = worker.Temporary(n.disk.mountVolume(source, volumeLabels(t, m.VolumeOptions)))
@@ -79,7 +83,6 @@ func (n *Node) prepareMounts(t state.AssignedTask) (mounts []Mount, _ error) {
 		mounts = append(mounts, prepared)
 	}
 
-	n.disk.recordDataDirectories(t)
 	return append(mounts, n.prepareUnnamed(t)...), nil
 }
 
@@ -89,7 +92,7 @@ func (n *Node) prepareUnnamed(t state.AssignedTask) (mounts []Mount) {
 
 	for _, at := range state.UnnamedPaths(t.Spec.ContainerSpec, declared) {
 		m := Mount{Target: at}
-		if state.KeepsUnnamed(t.ServiceLabels) && !t.Task.Hook {
+		if state.KeepsUnnamed(t.ServiceLabels) && t.Task.GetsKept() {
 			labels := volumeLabels(t, nil)
 			labels[labelKeptAt] = at
 			m.Source = n.disk.mountKept(labels)

@@ -1,6 +1,7 @@
 package swarmtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -18,9 +19,17 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "the first seed of TestSeeds and TestDataSeeds")
-	seeds     = flag.Uint64("seeds", 3, "how many seeds each of them runs")
+	firstSeed = flag.Uint64("seed", 1, "the first seed of the seeded tests")
+	seedCount = flag.Uint64("seeds", 0, "how many seeds each of them runs, instead of its own few")
 )
+
+// seeds returns the seeds that a test runs.
+func seeds(defaultCount uint64) (all []uint64) {
+	for i := range cmp.Or(*seedCount, defaultCount) {
+		all = append(all, *firstSeed+i)
+	}
+	return all
+}
 
 const (
 	episodes     = 6
@@ -35,7 +44,7 @@ const (
 //
 //test:tags fault-seeds
 func TestSeeds(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	for _, seed := range seeds(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			Run(t, Size{Managers: 3, Workers: 2}, func(s *Swarm) {
 				s.Notef("go test ./integration/swarmtest -run TestSeeds -count 10 -args -seed %d -seeds 1", seed)

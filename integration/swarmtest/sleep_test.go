@@ -70,7 +70,7 @@ func (s *Swarm) deploySleeper(others ...swarm.ServiceSpec) string {
 
 // TestSleepCycles sends clients just before, while and after a stack falls asleep, and kills nodes and leaders then.
 func TestSleepCycles(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	for _, seed := range seeds(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			Run(t, Size{Managers: 3, Workers: 2}, func(s *Swarm) {
 				s.Notef("go test ./integration/swarmtest -run TestSleepCycles -args -seed %d -seeds 1", seed)

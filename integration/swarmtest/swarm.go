@@ -38,9 +38,10 @@ type world struct {
 	history  *history
 	machines []*Node
 	watchers sync.WaitGroup
-	// imageVolumes has the VOLUMEs of images, by their names.
-	imageVolumes sync.Map
-	watchWrites  atomic.Pointer[func(c Container, m Mount, found, written Write)]
+	// imageVolumes has the VOLUMEs of images, and imageSettings the paths that they only read, by their names.
+	imageVolumes, imageSettings sync.Map
+
+	watchWrites atomic.Pointer[func(c Container, m Mount, found, written Write)]
 }
 
 // Run starts a swarm, and calls scenario when all its nodes are ready.

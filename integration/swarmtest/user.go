@@ -59,6 +59,11 @@ func Database(name string, failover time.Duration) swarm.ServiceSpec {
 
 // Submit hands a deploy to a manager, and returns its number.
 func (n *Node) Submit(ctx context.Context, stack string, services ...swarm.ServiceSpec) (int, error) {
+	progress, err := n.API().SubmitDeploy(ctx, stack, deployRequest(stack, services...))
+	return progress.Number, err
+}
+
+func deployRequest(stack string, services ...swarm.ServiceSpec) api.DeployRequest {
 	request := api.DeployRequest{Safe: true}
 	for _, spec := range services {
 		spec.Labels = maps.Clone(spec.Labels)
@@ -66,8 +71,7 @@ func (n *Node) Submit(ctx context.Context, stack string, services ...swarm.Servi
 		request.Services = append(request.Services, state.DeployedService{Spec: spec})
 		request.Listed = append(request.Listed, state.ListedService{Name: spec.Name})
 	}
-	progress, err := n.API().SubmitDeploy(ctx, stack, request)
-	return progress.Number, err
+	return request
 }
 
 // Deploy deploys a stack, and waits until that has succeeded.
@@ -199,6 +203,26 @@ func (s *Swarm) Create(spec swarm.ServiceSpec) {
 	s.Helper()
 	_, err := s.Leader().Docker().ServiceCreate(s.Context(), spec, swarm.ServiceCreateOptions{})
 	s.Must(err)
+}
+
+// RunCommand is `meshswarm run`. It returns the command's container once that has ended.
+func (s *Swarm) RunCommand(service string, spec api.OneOffSpec) (ended Container) {
+	s.Helper()
+	ctx := s.Context()
+	command, err := s.Leader().API().CreateOneOff(ctx, service, spec)
+	s.Must(err)
+	s.Must(s.Leader().API().StartOneOff(ctx, command.TaskID))
+
+	s.Eventually(2*time.Minute, "the command in "+service, func() error {
+		if status := s.View().Task(command.TaskID).Status; status.State != swarm.TaskStateComplete {
+			return fmt.Errorf("it is %s: %s %s", status.State, status.Message, status.Err)
+		}
+		return nil
+	})
+	s.Must(s.Leader().API().RemoveOneOff(ctx, command.TaskID))
+
+	all := s.Containers(service)
+	return all[slices.IndexFunc(all, func(c Container) bool { return c.Task.Task.ID == command.TaskID })]
 }
 
 // On returns a spec whose tasks run only on nodes that meet a constraint.

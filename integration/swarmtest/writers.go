@@ -19,22 +19,30 @@ type Write struct {
 	Time time.Time
 	// Origin names the first write to these files. It stays through moves and restores, so it tells them from others.
 	Origin string
+	// Schema is the version of the last migration that has changed these files, if any.
+	Schema string
 }
 
 func (w *world) formatWrite(x Write) string {
 	if x == (Write{}) {
 		return ""
 	}
-	return fmt.Sprint(x.Time.Sub(w.history.began), " since ", x.Origin)
+
+	content := fmt.Sprint(x.Time.Sub(w.history.began), " since ", x.Origin)
+	if x.Schema != "" {
+		content += " with schema " + x.Schema
+	}
+	return content
 }
 
 func (w *world) parseWrite(content string) Write {
+	content, schema, _ := strings.Cut(content, " with schema ")
 	at, origin, _ := strings.Cut(content, " since ")
 	sinceStart, err := time.ParseDuration(at)
 	if err != nil {
 		return Write{}
 	}
-	return Write{w.history.began.Add(sinceStart), origin}
+	return Write{Time: w.history.began.Add(sinceStart), Origin: origin, Schema: schema}
 }
 
 // Writers returns the nodes on which a client could reach a running task that writes to a volume or directory. Each
@@ -140,6 +148,7 @@ func (c clients) write(container Container, m Mount, key volumeKey) error {
 	written := n.disk.write(m.Source, func(old string) string {
 		found = c.parseWrite(old)
 		next.Origin = cmp.Or(found.Origin, fmt.Sprintf("%v in %s on %s", time.Since(c.history.began), m.Source, n))
+		next.Schema = cmp.Or(argument(container.Task, "migrate"), found.Schema)
 		return c.formatWrite(next.Write)
 	})
 	if !written {

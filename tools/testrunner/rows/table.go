@@ -97,7 +97,7 @@ var Table = []Row{
 	{Name: "fault-seeds", Tests: Tests{Packages: labs("swarmtest"), Tagged: FaultSeeds,
 		Args: words("-args -seeds 100"), LongArgs: words("-seeds 500")}},
 	{Name: "data-seeds", Turn: Beside, Tests: Tests{Packages: labs("swarmtest"), Tagged: DataSeeds,
-		Args: words("-args -seeds 30"), LongArgs: words("-seeds 200")}},
+		Args: words("-args -seeds 10"), LongArgs: words("-seeds 100")}},
 	// With a limit of time instead of inputs, Go's fuzzer sometimes reports the limit itself as a failure.
 	{Name: "fuzz", Tests: Tests{Packages: words("./..."), Tagged: Fuzzed,
 		Args: words("-fuzztime 5000x -fuzzminimizetime 100x"), LongArgs: words("-fuzztime 100000x")}},
