@@ -11,9 +11,10 @@ import (
 // unnamedKind returns the kind of the service's unnamed volume at one of a node's paths, or "" if it has no data there.
 func unnamedKind(spec *swarm.ServiceSpec, p DataPath) DataKind {
 	isCache := caches.IsTempDir(p.Path)
+	isDropped := p.Kind == PathDropped && p.Service == spec.Name
 
 	switch {
-	case p.Kind == PathDropped && p.Service == spec.Name && !isCache && !IsBuildCache(spec.TaskTemplate.ContainerSpec, p.Path):
+	case isDropped && !isCache && !IsBuildCache(spec.TaskTemplate.ContainerSpec, p.Path):
 		return DataDropped
 	case p.Unused || !p.KeptFor(spec):
 		return ""

@@ -165,13 +165,7 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if err != nil {
 		return err
 	}
-	volumes := c.volumes.withImage(c.image)
-	if former := c.task.Task.FormerImage; former != "" {
-		if volumes.formerImage, err = c.images.lookup(ctx, imagecopy.Name(former)); err != nil {
-			return err
-		}
-	}
-	if spec, err = volumes.prepare(ctx, spec); err != nil {
+	if spec, err = c.prepareVolumes(ctx, spec); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)

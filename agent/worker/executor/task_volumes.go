@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/worker/directories"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -45,6 +46,20 @@ func (tv *taskVolumes) withImage(image engineImage) taskVolumes {
 	with := *tv
 	with.image = image
 	return with
+}
+
+// prepareVolumes calls prepare for the images of the task.
+func (c *controller) prepareVolumes(ctx context.Context, spec *swarm.ContainerSpec) (*swarm.ContainerSpec, error) {
+	volumes := c.volumes.withImage(c.image)
+	if name := c.task.Task.FormerImage; name != "" {
+		former, err := c.images.lookup(ctx, imagecopy.Name(name))
+		if err != nil {
+			return nil, err
+		}
+		volumes.formerImage = former
+	}
+
+	return volumes.prepare(ctx, spec)
 }
 
 // prepare creates and fills the task's volumes. It returns a copy of the spec whose mounts use the engine's names for
