@@ -7,6 +7,7 @@ const nextRelease = "0.8"
 // together with the branches that ask for them. A row that other code asks for is a variable.
 var table = []*Feature{
 	AllPaths,
+	CheckoutFiles,
 	FixedAddresses,
 	GuardedPorts,
 	LastingClaims,
@@ -17,6 +18,10 @@ var table = []*Feature{
 // AllPaths makes every path of the machine that tasks write to their data. The last release would upload such a path
 // whatever its size, if a node reported it.
 var AllPaths = &Feature{Since: 8, name: "the backup of all writable paths"}
+
+// CheckoutFiles has three parts: a stack's record says what its project paths have become, nodes deliver the edits of
+// ignored files beside a task's, and they spare a database that a task has changed through its journal.
+var CheckoutFiles = &Feature{Since: 8, name: "the record of a project's paths"}
 
 // FixedAddresses are the virtual IPs that a service chooses itself.
 var FixedAddresses = &Feature{Since: 8, name: "a fixed address"}

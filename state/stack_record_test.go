@@ -1,5 +1,0 @@
-package state
-
-func init() {
-	unreleased["deploy Record.Paths"] = "agent/manager/control drops it without feature.CheckoutFiles"
-}
