@@ -75,9 +75,9 @@ func (b *board) isTiedToNode(r *revisionInfo, t *state.Task) bool {
 	}
 
 	next := &state.Task{ServiceID: t.ServiceID, ServiceName: t.ServiceName, Slot: t.Slot, SpecVersion: r.SpecVersion}
-	isElsewhere := func(at locality.Place) bool { return at.Node.ID != t.NodeID }
+	isElsewhere := func(at locality.Location) bool { return at.Node.ID != t.NodeID }
 	return slices.ContainsFunc(b.data.Ties(r.data, next), func(tie locality.Tie) bool {
-		return len(tie.Places) > 0 && !tie.Loose && !slices.ContainsFunc(tie.Places, isElsewhere)
+		return len(tie.Locations) > 0 && !tie.Loose && !slices.ContainsFunc(tie.Locations, isElsewhere)
 	})
 }
 

@@ -77,13 +77,13 @@ func (dr *dataRoom) mostRoom(j *filterRun, nodes []*nodeInfo, waitingSharers []*
 	return best
 }
 
-// bestPlace returns the best node with a task's data, or none if none of them can run it.
-func (dr *dataRoom) bestPlace(j *filterRun, places []locality.Place, sharers []locality.Sharer) nodeChoice {
-	nodes := make([]*nodeInfo, len(places))
-	for i, at := range places {
+// bestLocation returns the best node with a task's data, or none if none of them can run it.
+func (dr *dataRoom) bestLocation(j *filterRun, locations []locality.Location, sharers []locality.Sharer) nodeChoice {
+	nodes := make([]*nodeInfo, len(locations))
+	for i, at := range locations {
 		nodes[i] = dr.b.nodes[at.Node.ID]
 	}
-	if len(places) <= 1 {
+	if len(locations) <= 1 {
 		return dr.mostRoom(j, nodes, nil)
 	}
 	return dr.mostRoom(j, nodes, dr.waitingSharers(sharers))

@@ -35,8 +35,8 @@ func (ex *explainer) sharedNode(s *serviceInfo, r *revisionInfo) *state.Node {
 	// No replica has this slot.
 	next := &state.Task{ServiceID: s.id, ServiceName: s.service.Spec.Name, SpecVersion: r.SpecVersion, Slot: -1}
 	for _, tie := range ex.b.data.Ties(r.data, next) {
-		if len(tie.Places) == 1 && !tie.Loose {
-			return tie.Places[0].Node
+		if len(tie.Locations) == 1 && !tie.Loose {
+			return tie.Locations[0].Node
 		}
 	}
 	return nil
@@ -104,9 +104,9 @@ func (ex *explainer) whyWaitsForData(t *taskInfo) (why reason.Message, next time
 		next = b.past(t.CreatedAt).Add(tie.Wait)
 		return reason.Sprintf("%s; starts elsewhere with an empty volume in %s", t.StatusErr(),
 			next.Sub(b.now).Round(time.Second)), next
-	case len(tie.Places) == 1 && tie.Places[0].Node.Answers() && drained(tie.Places[0].Node):
+	case len(tie.Locations) == 1 && tie.Locations[0].Node.Answers() && drained(tie.Locations[0].Node):
 		return reason.Sprintf("%s; `meshswarm volume move %s --to NODE` moves the volume", t.StatusErr(),
-			tie.Places[0].Volume), next
+			tie.Locations[0].Volume), next
 	}
 	return reason.Sprintf("%s; to start it elsewhere with an empty volume, set the service label %s=0s",
 		t.StatusErr(), state.LabelVolumeWait), next

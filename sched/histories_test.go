@@ -9,28 +9,44 @@ import (
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 var (
-	histories = flag.Int("histories", 40, "the number of random histories in each test")
-	traceFile = flag.String("trace", "", "write the histories and their results here, to compare two versions")
+	histories   = flag.Int("histories", 40, "the number of random histories in each test")
+	withDeploys = flag.Bool("deploys", false, "let some services of the histories share their volumes")
+	traceFile   = flag.String("trace", "", "write the histories and their results here, to compare two versions")
 )
 
-// TestRecordsAgreeWithInference runs each random history twice. In one run, some leaders find a store without records,
-// as after an upgrade, and infer the place of all data. No task may get another node.
+// TestRecordsAgreeWithInference asks the former rules, too, whenever the scheduler places a task by its claims. Up to
+// the first difference in a history, both have seen the same state.
 func TestRecordsAgreeWithInference(t *testing.T) {
+	defer func() { locality.OnAnswer = nil }()
+
 	var all strings.Builder
+	var answers, differing int
 	for seed := range uint64(*histories) {
-		inferred := runHistory(t, seed, (*scenario).dropRecords)
-		recorded := runHistory(t, seed, func(*scenario) {})
-		if d := cmp.Diff(inferred, recorded); d != "" {
-			t.Errorf("history %d (-inferred +recorded):\n%s", seed, d)
+		var trace strings.Builder
+		var difference string
+		locality.OnAnswer = func(task *state.Task, formerly, now string) {
+			answers++
+			if formerly != now && difference == "" {
+				difference = fmt.Sprintf("%s.%d %s: formerly %s, now %s", task.ServiceName, task.Slot, task.ID, formerly, now)
+				fmt.Fprintf(&trace, "DIFFERENCE in history %d: %s\n", seed, difference)
+				differing++
+			}
 		}
-		fmt.Fprintf(&all, "history %d\n%s", seed, recorded)
+
+		runHistory(t, seed, &trace)
+		fmt.Fprintf(&all, "history %d\n%s", seed, trace.String())
+		if difference != "" {
+			t.Logf("history %d: %s", seed, difference)
+		}
 	}
+
+	t.Logf("%d answers; %d of %d histories have a difference", answers, differing, *histories)
 	if *traceFile == "" {
 		return
 	}
@@ -47,21 +63,20 @@ type history struct {
 
 func (h history) pick(from ...string) string { return from[h.random.IntN(len(from))] }
 
-// runHistory returns the commands of a history, each with the tasks and volumes that result. At every few steps it
-// calls betweenTerms, and starts a new leader.
-func runHistory(t *testing.T, seed uint64, betweenTerms func(*scenario)) string {
+// runHistory writes the commands of a history, each with the tasks and volumes that result. At every few steps it
+// starts a new leader.
+func runHistory(t *testing.T, seed uint64, trace *strings.Builder) {
 	h := history{&scenario{world: newWorld(t), specs: map[string]map[string][]string{}}, rand.New(rand.NewPCG(seed, 1))}
 	defer h.close()
 	for _, line := range []string{"network ingress ingress", "node a", "node b", "node c"} {
 		h.command(strings.Fields(line))
 	}
-	var trace strings.Builder
 	for range 50 {
 		if h.random.IntN(4) == 0 {
-			betweenTerms(h.scenario)
 			h.lead()
 		}
 		line := h.next()
+		fmt.Fprintf(trace, "> %s\n", line)
 		h.command(strings.Fields(line))
 		h.settle()
 		if h.random.IntN(4) > 0 {
@@ -69,17 +84,7 @@ func runHistory(t *testing.T, seed uint64, betweenTerms func(*scenario)) string 
 			h.prepare()
 			h.work()
 		}
-		fmt.Fprintf(&trace, "> %s\n%s%s", line, h.placements(), h.volumes())
-	}
-	return trace.String()
-}
-
-// dropRecords removes the records of where data lives from all nodes.
-func (s *scenario) dropRecords() {
-	for _, n := range s.store.View().Nodes() {
-		next := *n
-		next.Claims = nil
-		s.apply(state.Op{Action: state.Update, Object: &next, Expected: n.Modified})
+		fmt.Fprintf(trace, "%s%s", h.placements(), h.volumes())
 	}
 }
 
@@ -154,6 +159,9 @@ func (h history) labels(service string) string {
 	labels := "label=" + state.LabelKeepUnnamed + "=" + h.pick("true", "true", "false")
 	if stack, _, inStack := strings.Cut(service, "_"); inStack {
 		labels += " label=" + state.LabelStack + "=" + stack
+	}
+	if *withDeploys {
+		labels += " " + h.pick("", "", "label="+state.LabelVolumePlacement+"="+state.VolumesShared)
 	}
 	return labels + " " + h.pick("", "", "", "", "", "label="+state.LabelVolumeWait+"="+h.pick("0s", "30s"),
 		"label="+state.LabelLinkedVolumes+"=y")

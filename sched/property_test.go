@@ -192,11 +192,8 @@ func checkBoard(r *rapid.T, w *world) {
 			r.Fatalf("services with volume %s (-store +board):\n%s", name, d)
 		}
 	}
-	if want.data.HasDuplicates() != got.data.HasDuplicates() {
-		r.Fatalf("the board and the store disagree about duplicate volumes")
-	}
 	if due := want.data.Changes(); len(due) > 0 {
-		r.Fatalf("node %s should have the records %v", due[0].ID, due[0].Claims)
+		r.Fatalf("node %s should have the claims %v", due[0].ID, due[0].Claims)
 	}
 	for id, x := range want.services {
 		checkPlaces(r, want, got.services[id], x)

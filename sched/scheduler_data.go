@@ -87,11 +87,8 @@ func (s *scheduler) follow(tie locality.Tie, r *revisionInfo, t *taskInfo, share
 	b := s.b
 	j := newExplainingRun(r, b.now)
 	j.lenient = !tie.Loose // there is no better node to wait for
-	if at := s.room.bestPlace(j, tie.Places, sharers); at.node != nil {
+	if at := s.room.bestLocation(j, tie.Locations, sharers); at.node != nil {
 		s.assignAll(at, t, r)
-		if tie.Named && b.data.HasDuplicates() && b.data.Single(r.ServiceID) {
-			b.toPlace.retryAll = true // other tasks may follow this one
-		}
 		return true
 	}
 	end := b.past(t.CreatedAt).Add(tie.Wait)
@@ -99,7 +96,7 @@ func (s *scheduler) follow(tie locality.Tie, r *revisionInfo, t *taskInfo, share
 	if tie.Loose || waitIsOver {
 		return false
 	}
-	if tie.Named && tie.Hold.Empty() && s.regroup(t, r, tie.Places[0], sharers) {
+	if tie.Named && tie.Hold.Empty() && s.regroup(t, r, tie.Locations[0], sharers) {
 		return true
 	}
 	if tie.Wait > 0 {
@@ -107,18 +104,18 @@ func (s *scheduler) follow(tie locality.Tie, r *revisionInfo, t *taskInfo, share
 	}
 	why := tie.Hold
 	if why.Empty() {
-		why = j.whyPlacesRefuse(b.nodes[tie.Places[0].Node.ID], tie.Places)
+		why = j.whyNodesRefuse(b.nodes[tie.Locations[0].Node.ID], tie.Locations)
 	}
 	s.refuse(t.Task, reason.Sprintf("%s%s", why, tie.Remedy))
 	return true
 }
 
-// whyPlacesRefuse returns the status of a task whose data is on nodes that cannot run it. n is the first of them.
-func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []locality.Place) reason.Message {
-	at := places[0]
-	if len(places) > 1 {
-		return reason.Sprintf("waits for one of the %d nodes that have its volume %s: %s", len(places), at.Volume,
-			j.explain())
+// whyNodesRefuse returns the status of a task whose data is on nodes that cannot run it. n is the first of them.
+func (j *filterRun) whyNodesRefuse(n *nodeInfo, locations []locality.Location) reason.Message {
+	at := locations[0]
+	if len(locations) > 1 {
+		return reason.Sprintf("waits for one of the %d nodes that have its volume %s: %s", len(locations),
+			at.Volume, j.explain())
 	}
 	text := reason.Sprintf("waits for node %s, which has its volume %s", nodeName(n), at.Volume)
 	if path.IsAbs(at.Volume) {
@@ -179,7 +176,7 @@ func (s *scheduler) assignAll(at nodeChoice, t *taskInfo, r *revisionInfo) {
 // regroup evicts a task's sharers from their node if that has no room for the task, and another node can run them all.
 // That is possible as long as none has started: a stack's services are created one after another, and the first is
 // placed before the others exist. It reports whether they were evicted. Then all are placed together in the next pass.
-func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at locality.Place, sharers []locality.Sharer) bool {
+func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at locality.Location, sharers []locality.Sharer) bool {
 	var all, leave []*taskInfo
 	for _, o := range sharers {
 		for _, t := range s.b.liveTasks(o.Spec.ServiceID) {

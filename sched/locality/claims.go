@@ -111,7 +111,7 @@ func (m *Map) Changes() (nodes []*state.Node) {
 		}
 		return changed[id]
 	}
-	m.recordUsedDuplicates(edit)
+	m.former.NoteUsedDuplicates(edit)
 	for id := range e.claims {
 		if claims := slices.SortedFunc(maps.Keys(e.claims[id]), state.CompareClaims); !slices.Equal(claims, m.nodes[id].Claims) {
 			edit(id).Claims = claims

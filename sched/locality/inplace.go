@@ -44,13 +44,13 @@ func (m *Map) restoreTie(r *Spec, t *state.Task) Tie {
 	}
 
 	switch {
-	case !other.Exists() || other.Loose || other.Wait > 0 || onNode(other.Places, holder):
-		return Tie{Places: []Place{{Node: holder, Volume: followed.Volumes[0]}}}
+	case !other.Exists() || other.Loose || other.Wait > 0 || onNode(other.Locations, holder):
+		return Tie{Locations: []Location{{Node: holder, Volume: followed.Volumes[0]}}}
 	case !other.Hold.Empty() || !followed.IsWritten():
 		return other
 	}
 
-	volume := other.Places[0]
+	volume := other.Locations[0]
 	return Tie{Hold: reason.Sprintf("waits because %s was restored on %s, and its volume %s is on %s: bring the "+
 		"volume with `meshswarm volume move %[3]s --to %[2]s`, or with `meshswarm volume restore` if its node is lost",
 		followed.Volumes[0], holder.Name(), volume.Volume, volume.Node.Name())}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/sched/locality/former"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -35,40 +36,28 @@ type Map struct {
 	specs    map[string]map[uint64]*Spec // by the service's ID and the version
 	shared   set                         // the IDs of services with state.SharesVolumes
 
-	// These indexes leave out unchanged volumes, which hold no data.
-	nodesByOwner     map[owner]set  // nodes with volumes that were created for a slot
-	nodesByVolume    map[string]set // nodes with a volume of this name
-	duplicateVolumes set            // names of volumes that several nodes have
-
 	servicesByVolume map[string]set // services that mount a volume of this name
-	nodesWithPaths   set
 
 	inventory *state.Inventory
 	due       dueClaims
+	former    *former.Map
 }
 
 type set = map[string]struct{}
-
-// owner is the slot that data belongs to, with the service's name, so that a service which is removed and created again
-// finds its data. The zero owner is for volumes that were created by hand.
-type owner struct {
-	service string
-	slot    int
-}
 
 // New returns an empty Map. The volume sets are those of v.
 func New(tasks Tasks, rules Rules, v state.View) *Map {
 	return &Map{
 		tasks: tasks, rules: rules, view: v, sets: v.VolumeSets(), cluster: &state.Cluster{},
 		nodes: map[string]*state.Node{}, services: map[string]*state.Service{}, specs: map[string]map[uint64]*Spec{},
-		nodesByOwner: map[owner]set{}, nodesByVolume: map[string]set{}, servicesByVolume: map[string]set{},
-		shared: set{}, duplicateVolumes: set{}, nodesWithPaths: set{},
-		inventory: state.NewInventory(v), due: newDueClaims(),
+		servicesByVolume: map[string]set{}, shared: set{}, inventory: state.NewInventory(v), due: newDueClaims(),
+		former: former.New(tasks, rules, v),
 	}
 }
 
 // SetView switches to a later view, whose volume sets count from now on.
 func (m *Map) SetView(v state.View, setsChanged bool) {
+	m.former.SetView(v, setsChanged)
 	m.view = v
 	if setsChanged {
 		m.setsChanged(v.VolumeSets())
@@ -79,6 +68,7 @@ func (m *Map) SetView(v state.View, setsChanged bool) {
 
 // SetCluster records the next version of the cluster.
 func (m *Map) SetCluster(c *state.Cluster) {
+	m.former.SetCluster(c)
 	m.cluster = c
 	m.inventory.SetCluster(c)
 }
@@ -90,40 +80,16 @@ func (m *Map) SetNode(id string, n *state.Node) {
 	if n != nil {
 		m.nodes[id] = n
 	}
-	if !slices.EqualFunc(old.Volumes, next.Volumes, state.Volume.Equal) {
-		m.indexVolumes(id, old.Volumes, next.Volumes)
-	}
-	m.inventory.SetNode(id, n)
-	delete(m.nodesWithPaths, id)
-	if len(next.Paths) > 0 {
-		m.nodesWithPaths[id] = struct{}{}
-	}
-	m.nodeChanged(id, old, next)
-}
 
-func (m *Map) indexVolumes(node string, old, next []state.Volume) {
-	for _, v := range old {
-		removeFrom(m.nodesByOwner, owner{v.Service, v.Slot}, node)
-		removeFrom(m.nodesByVolume, v.Name, node)
-		if len(m.nodesByVolume[v.Name]) < 2 {
-			delete(m.duplicateVolumes, v.Name)
-		}
-	}
-	for _, v := range next {
-		if v.Unchanged {
-			continue
-		}
-		addTo(m.nodesByOwner, owner{v.Service, v.Slot}, node)
-		addTo(m.nodesByVolume, v.Name, node)
-		if len(m.nodesByVolume[v.Name]) > 1 {
-			m.duplicateVolumes[v.Name] = struct{}{}
-		}
-	}
+	m.former.SetNode(id, n)
+	m.inventory.SetNode(id, n)
+	m.nodeChanged(id, old, next)
 }
 
 // SetService records the next version of a service, or nil for one that was deleted. It reports whether tasks that wait
 // for their data may no longer have to.
 func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
+	m.former.SetService(id, s)
 	old := m.services[id]
 	wasSingle := m.Single(id)
 	wasSharing := m.sharing(id) != nil
@@ -155,6 +121,7 @@ var dataLabels = []string{
 // AddSpec records a new revision. allows reports whether a node satisfies its constraints.
 func (m *Map) AddSpec(revision *state.Revision, allows func(*state.Node) bool) *Spec {
 	r := newSpec(revision, allows)
+	r.former = m.former.AddSpec(revision, allows)
 	if m.specs[r.ServiceID] == nil {
 		m.specs[r.ServiceID] = map[uint64]*Spec{}
 	}
@@ -167,6 +134,7 @@ func (m *Map) AddSpec(revision *state.Revision, allows func(*state.Node) bool) *
 
 // RemoveSpec forgets a revision that was deleted.
 func (m *Map) RemoveSpec(serviceID string, version uint64) {
+	m.former.RemoveSpec(serviceID, version)
 	all := m.specs[serviceID]
 	r := all[version]
 	if r == nil {
@@ -197,59 +165,34 @@ func (m *Map) current(serviceID string) *Spec {
 // Mounters returns the IDs of the services that mount a volume, in some revision, sorted.
 func (m *Map) Mounters(volume string) []string { return sorted(m.servicesByVolume[volume]) }
 
-// HasDuplicates reports whether two nodes have data in volumes of the same name.
-func (m *Map) HasDuplicates() bool { return len(m.duplicateVolumes) > 0 }
+// Single reports whether a service uses one volume for each name, and is placed where that is: it has at most one task,
+// or its replicas share their volumes.
+func (m *Map) Single(serviceID string) bool {
+	s := m.services[serviceID]
+	if s == nil || s.PendingDelete {
+		return false
+	}
 
-// Place is a node with data that a task should use.
-type Place struct {
-	Node *state.Node
-	// Volume is the name of a volume, or a path.
-	Volume string
-	// With is the service that the data is shared with, or "" if it is the task's own.
-	With string
+	r := m.current(serviceID)
+	return r != nil && (m.Shares(r) || (state.RunsOnce(s) && m.FollowsVolumes(r)))
 }
 
-// get returns the volume, or nil if the node has not reported it yet.
-func (c Place) get() *state.Volume { return data(c.Node, c.Volume) }
-
-// data returns a node's volume with this name, if it holds data. n may be nil.
-func data(n *state.Node, name string) *state.Volume {
-	if n == nil {
-		return nil
-	}
-	if v := n.Volume(name); v != nil && !v.Unchanged {
-		return v
-	}
-	return nil
+func (m *Map) isShared(serviceID string) bool {
+	_, shared := m.shared[serviceID]
+	return shared
 }
 
-// nodesWith returns the nodes that have data in a volume.
-func (m *Map) nodesWith(name string) (all []Place) {
-	for _, id := range sorted(m.nodesByVolume[name]) {
-		n := m.nodes[id]
-		if v := data(n, name); v != nil {
-			all = append(all, Place{n, name, v.Service})
-		}
-	}
-	return all
-}
+// Shares reports whether a revision mounts volumes that all replicas of its service share (state.SharesVolumes).
+func (m *Map) Shares(r *Spec) bool { return len(r.plain) > 0 && m.isShared(r.ServiceID) }
 
-// has returns the first volume with data that a task would use on a node and that satisfies accept, or nil.
-func (m *Map) has(n *state.Node, r *Spec, t *state.Task, accept func(v *state.Volume) bool) *state.Volume {
-	if n == nil || len(n.Volumes) == 0 {
-		return nil
-	}
-	for _, name := range r.volumes {
-		if v := data(n, m.VolumeName(name, n, t)); v != nil && accept(v) {
-			return v
+// lastDiskUser returns the last task that may have used the data of a task's slot, or nil.
+func (m *Map) lastDiskUser(t *state.Task) *state.Task {
+	for _, user := range slices.Backward(m.tasks.DiskUsers(t)) {
+		if state.TouchedDisk(user) {
+			return user
 		}
 	}
 	return nil
-}
-
-// VolumeOn returns a volume with data that a task of the revision would use on a node, or nil. n may be nil.
-func (m *Map) VolumeOn(n *state.Node, r *Spec, t *state.Task) *state.Volume {
-	return m.has(n, r, t, func(*state.Volume) bool { return true })
 }
 
 // VolumeName returns the name that a volume would have if the task ran on a node.
@@ -282,14 +225,14 @@ func (m *Map) waits(serviceID string) bool {
 }
 
 // addTo adds a key to one of several sets, and removeFrom removes it.
-func addTo[K comparable](sets map[K]set, of K, key string) {
+func addTo(sets map[string]set, of, key string) {
 	if sets[of] == nil {
 		sets[of] = set{}
 	}
 	sets[of][key] = struct{}{}
 }
 
-func removeFrom[K comparable](sets map[K]set, of K, key string) {
+func removeFrom(sets map[string]set, of, key string) {
 	delete(sets[of], key)
 	if len(sets[of]) == 0 {
 		delete(sets, of)

@@ -1,6 +1,7 @@
 package locality
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/docker/docker/api/types/mount"
@@ -9,9 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// Tasks also have data in directories of the machine, and in kept unnamed volumes (state.Node.Paths). Both tie a task
-// to their node. Nodes report the directories that they have created for bind mounts, and those with a database or with
-// a project's data. Other directories of the user tie nothing.
+// Directories of the machine and kept unnamed volumes tie a task once their node has reported them: the spec alone does
+// not say whether a path has files, nor where an image has unnamed volumes.
 
 // pathTie is the node with a task's directory or kept volume, or why the task has to wait for it.
 type pathTie struct {
@@ -64,47 +64,89 @@ func (m *Map) usesPath(n *state.Node, r *Spec, t *state.Task, p state.DataPath) 
 	return state.TiedByDirectories(s) && slices.ContainsFunc(r.binds, mounts)
 }
 
-// tieOf infers where a task's paths are if they have no record; it is zero if the task is free.
-func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
-	s := m.services[t.ServiceID]
-	for _, last := range slices.Backward(m.tasks.DiskUsers(t)) {
-		n, rev := m.nodes[last.NodeID], m.spec(last)
-		if last.ID == t.ID || !state.TouchedDisk(last) {
+// claimedPath returns the tie of a task to the node on which its slot claims a directory or kept volume.
+func (m *Map) claimedPath(r *Spec, t *state.Task) (best pathTie) {
+	isUsed := func(h state.Holding) bool { return m.usesPath(h.Node, r, t, *h.Path) }
+
+	for _, c := range m.inventory.SlotClaims(t.ServiceName, t.Slot) {
+		if c.Kind == "" || !slices.ContainsFunc(m.inventory.Claimed(c), isUsed) {
 			continue
 		}
-		if p, found := m.pathOn(n, r, t); found && (last.GetsKept() || p.Kind == state.PathDirectory) {
-			return m.tieTo(n, t, p)
+
+		p, _ := m.pathOn(c.Node, r, t)
+		if at := m.tieTo(c.Node, t, p); best.node == nil || (best.loose && !at.loose) {
+			best = at
 		}
-		known := n != nil && rev != nil
-		if known && !last.Hook && !r.addsBinds(rev) {
-			return pathTie{} // any directory that it has used there was created by the user
-		}
-		break
+	}
+	return best
+}
+
+// choosePath returns the tie of a task whose slot claims no path that a node has reported. It is zero if the task is
+// free.
+func (m *Map) choosePath(r *Spec, t *state.Task) pathTie {
+	last := m.lastDiskUser(t)
+	if m.hasRunWithoutPaths(r, t, last) {
+		return pathTie{}
 	}
 	if lost := m.lostKept(r, t); lost != (pathTie{}) {
 		return lost
 	}
-	var shared pathTie
-	for _, id := range sorted(m.nodesWithPaths) {
-		switch p, found := m.pathOn(m.nodes[id], r, t); {
-		case !found || p.Unused:
-		case p.Service == t.ServiceName && p.Slot == t.Slot:
-			if own.node == nil || p.Created > own.path.Created {
-				own = m.tieTo(m.nodes[id], t, p)
-			}
-		case state.RunsOnce(s) && r.Allows(m.nodes[id]):
-			if shared.node == nil || p.Created > shared.path.Created {
-				shared = m.tieTo(m.nodes[id], t, p)
-			}
-		}
+
+	found := m.newestPath(r, t, m.inventory.CreatedFor(t.ServiceName, t.Slot))
+	if found.node == nil && state.RunsOnce(m.services[t.ServiceID]) {
+		found = m.newestPath(r, t, m.allowedDirectories(r, t))
 	}
-	switch {
-	case own.node != nil:
-		return own
-	case shared.node != nil:
-		return shared
+	if found.node != nil {
+		return found
 	}
-	return m.tieWithoutData(r, t)
+
+	return cmp.Or(m.tieWithoutData(r, t), m.besideHook(t, last))
+}
+
+// hasRunWithoutPaths reports whether the last task of a slot had the same mounts, on a node that has no data there. The
+// directories are then empty, only read, or on shared storage, so the task can do without those of other nodes.
+func (m *Map) hasRunWithoutPaths(r *Spec, t, last *state.Task) bool {
+	if last == nil || last.Hook {
+		return false
+	}
+
+	n, earlier := m.nodes[last.NodeID], m.spec(last)
+	_, hasPath := m.pathOn(n, r, t)
+	return n != nil && earlier != nil && !hasPath && !r.addsBinds(earlier)
+}
+
+// newestPath returns the tie of a task to the newest of some holdings that it would use, and that has files.
+func (m *Map) newestPath(r *Spec, t *state.Task, all []state.Holding) pathTie {
+	all = slices.DeleteFunc(all, func(h state.Holding) bool {
+		return h.Path == nil || h.Path.Unused || !m.usesPath(h.Node, r, t, *h.Path)
+	})
+	if len(all) == 0 {
+		return pathTie{}
+	}
+
+	n := slices.MaxFunc(all, byCreation).Node
+	p, _ := m.pathOn(n, r, t)
+	return m.tieTo(n, t, p)
+}
+
+// allowedDirectories returns the directories at the sources of a task's bind mounts, on the nodes where it may run.
+func (m *Map) allowedDirectories(r *Spec, t *state.Task) (all []state.Holding) {
+	for _, bind := range r.binds {
+		all = append(all, m.inventory.Named(m.VolumeName(bind.Source, anyNode, t))...)
+	}
+	return slices.DeleteFunc(all, func(h state.Holding) bool { return !r.Allows(h.Node) })
+}
+
+// besideHook returns a loose tie to the node of a slot's last task, if that was a hook with the slot's kept volumes.
+// The node may not have reported them yet.
+func (m *Map) besideHook(t, last *state.Task) pathTie {
+	if last == nil || !last.Hook || !last.GetsKept() || !state.KeepsUnnamed(m.services[t.ServiceID].Spec.Labels) {
+		return pathTie{}
+	}
+	if n := m.nodes[last.NodeID]; n != nil {
+		return pathTie{node: n, loose: true}
+	}
+	return pathTie{}
 }
 
 // addsBinds reports whether a revision mounts a directory that an earlier one did not.
@@ -114,18 +156,18 @@ func (r *Spec) addsBinds(earlier *Spec) bool {
 	})
 }
 
-// tieWithoutData is tieOf for a task whose directories no node has: they were lost, or are about to be created.
+// tieWithoutData is choosePath for a task whose directories no node has: they were lost, or are about to be created.
 func (m *Map) tieWithoutData(r *Spec, t *state.Task) pathTie {
 	s := m.services[t.ServiceID]
 	if len(r.binds) == 0 || !state.TiedByDirectories(s) {
 		return pathTie{}
 	}
 	single := state.RunsOnce(s)
-	anywhere := &state.Node{}
-	for _, l := range m.cluster.LostVolumes {
-		mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, anywhere, t) == l.Name }
-		ofPlace := l.Service == t.ServiceName && (single || l.Slot == t.Slot)
-		if ofPlace && !s.CreatedAt.After(l.Removed) && slices.ContainsFunc(r.binds, mounts) {
+	for _, h := range m.inventory.Lost() {
+		l := h.Lost
+		mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, anyNode, t) == l.Name }
+		ofSlot := l.Service == t.ServiceName && (single || l.Slot == t.Slot)
+		if ofSlot && !s.CreatedAt.After(l.Removed) && slices.ContainsFunc(r.binds, mounts) {
 			return pathTie{path: state.DataPath{Kind: state.PathDirectory, Path: l.Name},
 				hold: reason.Sprintf("waits for its directory %s, which was on the removed node %s",
 					reason.Private(l.Name), l.Node)}

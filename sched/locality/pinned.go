@@ -21,28 +21,39 @@ type Rules interface {
 
 // SeparateVolumes returns the volumes that a new service, pinned to one node, gets empty although other nodes have
 // volumes of the same names. sched.SeparateVolumes lists the conditions.
-func SeparateVolumes(v state.View, s *state.Service, c Rules) (names []string) {
+func SeparateVolumes(v state.View, s *state.Service, c Rules) []string {
+	if node := newlyPinned(v, s, c); node != nil {
+		return separateVolumes(v, state.NewInventory(v), s, node, c)
+	}
+	return nil
+}
+
+// getsSeparateVolumes reports whether a service has SeparateVolumes, so that only its constraints place it.
+func (m *Map) getsSeparateVolumes(s *state.Service) bool {
+	node := newlyPinned(m.view, s, m.rules)
+	return node != nil && len(separateVolumes(m.view, m.inventory, s, node, m.rules)) > 0
+}
+
+// newlyPinned returns the node to which a new service with one task is pinned, or nil for any other service.
+func newlyPinned(v state.View, s *state.Service, c Rules) *state.Node {
 	_, single := state.WaitsForVolumes(s)
 	changed := s.SpecVersion > 1 || s.PreviousSpec != nil
-	if !single || changed {
+	if !single || changed || s.Mode().Job() || state.SharesVolumes(&s.Spec) {
 		return nil
 	}
-	if s.Mode().Job() || state.SharesVolumes(&s.Spec) {
-		return nil
-	}
+	return c.Pinned(v, s.Spec.TaskTemplate.Placement)
+}
+
+func separateVolumes(v state.View, inv *state.Inventory, s *state.Service, node *state.Node, c Rules) (names []string) {
 	r := newSpec(s.Revision(), nil)
-	node := c.Pinned(v, r.Spec.Placement)
-	if node == nil {
-		return nil
-	}
 	for _, name := range r.volumes {
 		switch {
 		case v.VolumeSetOf(name) != nil, isTemplate(name):
 			return nil
-		case node.Volume(name) != nil:
-		case !r.writes(name), mayHoldDataOf(v, name, s.Spec.Name):
+		case inv.Find(node.ID, name).Exists():
+		case !r.writes(name), mayHoldDataOf(inv, name, s.Spec.Name):
 			return nil
-		case usedElsewhere(v, name, s, node, c):
+		case len(inv.Named(name)) > 0, isComingElsewhere(v, name, s, node, c):
 			names = append(names, name)
 		}
 	}
@@ -51,27 +62,19 @@ func SeparateVolumes(v state.View, s *state.Service, c Rules) (names []string) {
 
 // mayHoldDataOf reports whether a volume was prepared with `volume create`, was lost with its node, or belonged to an
 // earlier service of the same name.
-func mayHoldDataOf(v state.View, volume, service string) bool {
-	if c := v.Cluster(); c != nil &&
-		slices.ContainsFunc(c.LostVolumes, func(l state.LostVolume) bool { return l.Name == volume }) {
+func mayHoldDataOf(inv *state.Inventory, volume, service string) bool {
+	if slices.ContainsFunc(inv.Lost(), func(h state.Holding) bool { return h.Name == volume }) {
 		return true
 	}
-	return slices.ContainsFunc(v.Nodes(), func(n *state.Node) bool {
-		x := n.Volume(volume)
-		if x == nil {
-			return false
-		}
-		byHand := owner{x.Service, x.Slot} == owner{}
-		wasUsed := slices.Contains(n.UsedDuplicates, state.UsedDuplicate{Volume: volume, Service: service})
-		return x.Service == service || byHand || wasUsed
+
+	return slices.ContainsFunc(inv.Named(volume), func(h state.Holding) bool {
+		isClaimant := func(c state.Claim) bool { return c.Service == service }
+		return h.Service == service || isMadeByHand(h) || slices.ContainsFunc(inv.Claimants(h), isClaimant)
 	})
 }
 
-// usedElsewhere reports whether a volume that the node of a service lacks is on another node, or is about to be.
-func usedElsewhere(v state.View, volume string, s *state.Service, node *state.Node, c Rules) bool {
-	if slices.ContainsFunc(v.Nodes(), func(n *state.Node) bool { return n.Volume(volume) != nil }) {
-		return true
-	}
+// isComingElsewhere reports whether another service is about to create a volume on another node than that of s.
+func isComingElsewhere(v state.View, volume string, s *state.Service, node *state.Node, c Rules) bool {
 	away := func(t *state.Task) bool { return c.Live(t) && t.NodeID != "" && t.NodeID != node.ID }
 	return slices.ContainsFunc(v.Services(), func(o *state.Service) bool {
 		spec := &o.Spec.TaskTemplate

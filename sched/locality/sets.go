@@ -81,7 +81,7 @@ func (m *Map) setTie(r *Spec, t *state.Task) Tie {
 	if hold := cmp.Or(m.setHold(r, t, set, volume), m.WhyNotOnHolder(r, t, set)); !hold.Empty() {
 		return Tie{Hold: hold}
 	}
-	return Tie{Places: []Place{{Node: m.nodes[set.Holder], Volume: volume}}}
+	return Tie{Locations: []Location{{Node: m.nodes[set.Holder], Volume: volume}}}
 }
 
 // NodeName returns the name of a node, or its ID if it was removed.
@@ -118,8 +118,8 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 	holder := m.nodes[first.Holder]
 	for _, name := range m.Volumes(r, t) {
 		s := m.view.VolumeSetOf(name)
-		elsewhere := m.nodesWith(name)
-		onlyElsewhere := data(holder, name) == nil && len(elsewhere) > 0
+		elsewhere := m.duplicates(name)
+		onlyElsewhere := !m.hasData(holder, name) && len(elsewhere) > 0
 		switch {
 		case s != nil && !s.Open():
 			return m.whyClosed(s, name)
@@ -130,7 +130,7 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 			return reason.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
 				holder.Name(), volume)
 		case s == nil || holder.Volume(name) != nil:
-		case len(elsewhere) > 0 && s.FormerOn(elsewhere[0].Node.ID) == nil:
+		case len(elsewhere) > 0:
 			return reason.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
 				"%[1]s` continues from a copy, and `meshswarm volume create --node %[3]s %[1]s` with the one there",
 				name, holder.Name(), elsewhere[0].Node.Name())
@@ -139,8 +139,9 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 		}
 	}
 
-	for _, l := range m.lostVolumes(r, t) { // that the backup has left out
-		if m.view.VolumeSetOf(l.Name) == nil && len(m.replacements(r, l)) == 0 {
+	for _, source := range r.volumes {
+		l := m.lost(r, t, source) // that the backup has left out
+		if l != nil && m.view.VolumeSetOf(l.Name) == nil && len(m.replacements(r, l)) == 0 {
 			return whyLost(l)
 		}
 	}
@@ -160,16 +161,23 @@ func whyVanished(volume string, holder *state.Node) reason.Message {
 // WhyNotOnHolder returns why a single writer must not go to a set's holder, or nothing: the task has used another
 // volume of the same name on another node.
 func (m *Map) WhyNotOnHolder(r *Spec, t *state.Task, s *state.VolumeSet) reason.Message {
-	for _, last := range m.lastVolumeNode(r, t) {
-		id := last.Node.ID
-		movedFromThere := s.Last != nil && s.Last.From == id
-		if id == s.Holder || s.FormerOn(id) != nil || movedFromThere {
+	if !m.Single(t.ServiceID) {
+		return reason.Message{}
+	}
+
+	for _, source := range r.volumes {
+		claimed := m.claimed(t, source, 0, t.Slot)
+		if len(claimed) == 0 || !r.writes(source) || !slices.Contains(s.Volumes, claimed[0].Volume) {
 			continue
 		}
-		if slices.Contains(s.Volumes, last.Volume) && r.writes(last.Volume) && m.Single(t.ServiceID) {
+
+		isInSet := func(at Location) bool {
+			return at.Node.ID == s.Holder || (s.Last != nil && s.Last.From == at.Node.ID)
+		}
+		if at := claimed[0]; !slices.ContainsFunc(claimed, isInSet) {
 			return reason.Sprintf("waits because it has used volume %s on %s, and the one with copies is on %s: "+
 				"give it a volume with another name. `meshswarm volume export --node %[2]s %[1]s` saves its files",
-				last.Volume, last.Node.Name(), m.NodeName(s.Holder))
+				at.Volume, at.Node.Name(), m.NodeName(s.Holder))
 		}
 	}
 	return reason.Message{}

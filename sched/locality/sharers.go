@@ -141,3 +141,24 @@ func (m *Map) compareAge(x, y *Spec) int {
 func (m *Map) stackOf(r *Spec) string {
 	return m.services[r.ServiceID].Spec.Labels[state.LabelStack]
 }
+
+// Apart reports whether the constraints of two services leave no node for both, as with the members of a cluster. Each
+// then writes to a volume of its own. y may be nil.
+func (m *Map) Apart(x, y *Spec) bool {
+	if y == nil || x.ServiceID == y.ServiceID {
+		return false
+	}
+	if len(x.constraints()) == 0 || len(y.constraints()) == 0 {
+		return false
+	}
+	if slices.Equal(x.constraints(), y.constraints()) {
+		return false
+	}
+
+	for _, n := range m.nodes {
+		if x.Allows(n) && y.Allows(n) {
+			return false
+		}
+	}
+	return true
+}

@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/sched/locality/former"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -19,6 +21,7 @@ type Spec struct {
 	plain          []string // the volumes whose names are not templates
 	projectVolumes []string // the volumes that stand for a project's directories
 	binds          []mount.Mount
+	former         *former.Spec
 }
 
 func newSpec(r *state.Revision, allows func(*state.Node) bool) *Spec {
@@ -30,12 +33,18 @@ func newSpec(r *state.Revision, allows func(*state.Node) bool) *Spec {
 	}
 }
 
-// templates returns the revision as if it mounted only the volumes whose names are templates.
-func (r *Spec) templates() *Spec {
-	only := *r
-	only.volumes = slices.DeleteFunc(slices.Clone(r.volumes), func(name string) bool { return !isTemplate(name) })
-	only.plain, only.projectVolumes = nil, nil
-	return &only
+// projectVolumes returns the volumes of a container that stand for a project's directories. c may be nil.
+func projectVolumes(c *swarm.ContainerSpec) (names []string) {
+	if c == nil {
+		return nil
+	}
+
+	for _, m := range c.Mounts {
+		if state.ProjectPath(m) != "" {
+			names = append(names, m.Source)
+		}
+	}
+	return names
 }
 
 // declares reports whether a volume belongs to the stack. Stacks label their own volumes, but not external ones.

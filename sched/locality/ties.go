@@ -13,8 +13,8 @@ import (
 
 // Tie is what a part of a task's data requires of the task: to run on one of certain nodes, or to wait.
 type Tie struct {
-	// Places are the nodes with the data. Any of them will do. There are none if Hold is set.
-	Places []Place
+	// Locations are the nodes with the data. Any of them will do. There are none if Hold is set.
+	Locations []Location
 	// Hold is why no node is right, and what a user can do.
 	Hold reason.Message
 	// Loose is set while there is no data yet. The task then prefers the node, but does not wait for it.
@@ -28,7 +28,7 @@ type Tie struct {
 }
 
 // Exists reports whether the tie demands anything.
-func (t Tie) Exists() bool { return len(t.Places) > 0 || !t.Hold.Empty() }
+func (t Tie) Exists() bool { return len(t.Locations) > 0 || !t.Hold.Empty() }
 
 // MayTie reports whether tasks of a revision can have data at all.
 func (m *Map) MayTie(r *Spec) bool {
@@ -36,13 +36,13 @@ func (m *Map) MayTie(r *Spec) bool {
 		return true
 	}
 	s := m.services[r.ServiceID]
-	hasAny := len(m.nodesWithPaths)+len(m.sets)+len(m.cluster.LostVolumes) > 0
-	return s != nil && state.KeepsUnnamed(s.Spec.Labels) && hasAny
+	return s != nil && state.KeepsUnnamed(s.Spec.Labels)
 }
 
 // Ties returns what ties a task without a node, the strongest first. A later tie counts only if those before it are
 // loose, or their wait is over. A task that was created for one node can only be tied by a volume set.
-func (m *Map) Ties(r *Spec, t *state.Task) []Tie {
+func (m *Map) Ties(r *Spec, t *state.Task) (ties []Tie) {
+	defer func() { m.compare(r, t, ties) }()
 	if tie := m.restoreTie(r, t); tie.Exists() {
 		return []Tie{m.besideRestored(r, t, tie)}
 	}
@@ -74,30 +74,28 @@ func (m *Map) NamedTie(r *Spec, t *state.Task) Tie {
 	if !m.FollowsVolumes(r) {
 		return Tie{}
 	}
-	var tie Tie
-	if m.Shares(r) {
-		tie = m.sharedTie(r, t)
-	} else if recorded := m.recordedVolumes(r, t); len(recorded) > 0 {
-		tie.Places = recorded
-	} else {
-		tie.Places, tie.Hold = m.dataNodes(r, t, m.Sharers(r))
+
+	tie := m.volumesTie(r, t)
+	if !tie.Exists() {
+		tie = m.companyTie(r, t)
 	}
+
 	tie.Named = true
 	if wait, limited := state.VolumeWait(m.services[t.ServiceID]); limited && !t.Files {
 		tie.Wait = wait
 	}
-	if len(tie.Places) > 0 {
-		tie.Remedy = m.constraintRemedy(r, tie.Places)
+	if len(tie.Locations) > 0 {
+		tie.Remedy = m.constraintRemedy(r, tie.Locations)
 	}
 	return tie
 }
 
 // constraintRemedy says what to do if a task's constraints exclude all nodes with its data, so that waiting is futile.
-func (m *Map) constraintRemedy(r *Spec, places []Place) string {
-	switch at := places[0]; {
-	case slices.ContainsFunc(places, func(at Place) bool { return r.Allows(at.Node) }):
+func (m *Map) constraintRemedy(r *Spec, locations []Location) string {
+	switch at := locations[0]; {
+	case slices.ContainsFunc(locations, func(at Location) bool { return r.Allows(at.Node) }):
 		return ""
-	case len(places) == 1 && (at.With == "" || m.Shares(r)):
+	case len(locations) == 1 && (at.With == "" || m.Shares(r)):
 		return "; change the constraints, or move the data with `meshswarm volume move " + at.Volume + " --to NODE`"
 	default:
 		return "; change the constraints, or create an empty volume with `meshswarm volume create --node NODE " +
@@ -118,9 +116,9 @@ func (m *Map) pathTie(r *Spec, t *state.Task) pathTie {
 	if moved.node != nil && !moved.loose {
 		return moved
 	}
-	at := m.recordedPath(r, t)
+	at := m.claimedPath(r, t)
 	if at.node == nil {
-		at = m.tieOf(r, t)
+		at = m.choosePath(r, t)
 	}
 	if moved.node != nil && (at.loose || at == pathTie{}) {
 		return moved
@@ -140,8 +138,8 @@ func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
 		}
 		return at
 	}
-	if onNode(named.Places, at.node) {
-		if at.path.Kind == state.PathKept && len(named.Places) == 1 {
+	if onNode(named.Locations, at.node) {
+		if at.path.Kind == state.PathKept && len(named.Locations) == 1 {
 			return pathTie{} // the named volume demands the same node, and says for how long
 		}
 		return at
@@ -150,7 +148,7 @@ func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
 	if !named.Hold.Empty() || at.loose || !isNeeded {
 		return pathTie{}
 	}
-	return at.apartFrom(named.Places[0])
+	return at.apartFrom(named.Locations[0])
 }
 
 // wait returns how long a task of a service waits for its path, or false if it waits without limit.
@@ -165,7 +163,7 @@ func (at pathTie) wait(s *state.Service) (time.Duration, bool) {
 func (m *Map) tie(at pathTie, s *state.Service) Tie {
 	tie := Tie{Hold: at.hold, Loose: at.loose}
 	if at.node != nil && at.hold.Empty() {
-		tie.Places = []Place{{Node: at.node, Volume: at.path.Path}}
+		tie.Locations = []Location{{Node: at.node, Volume: at.path.Path}}
 	}
 	if !tie.Exists() {
 		return Tie{}
@@ -187,18 +185,18 @@ func (m *Map) tie(at pathTie, s *state.Service) Tie {
 // ChoosesForAll reports whether the node of a revision's first task becomes the node of its other replicas.
 func (m *Map) ChoosesForAll(r *Spec) bool { return m.Shares(r) || len(m.projectVolumesOf(r)) > 0 }
 
-// HasOwnVolume reports whether a task's place has data in a named volume.
-func (m *Map) HasOwnVolume(r *Spec, t *state.Task) bool { return len(m.ownVolumeNode(r, t)) > 0 }
+// HasOwnVolume reports whether a task's slot has data in a named volume.
+func (m *Map) HasOwnVolume(r *Spec, t *state.Task) bool {
+	isClaimed := func(source string) bool { return len(m.claimed(t, source, 0, t.Slot)) > 0 }
+	return slices.ContainsFunc(r.volumes, isClaimed) || len(m.createdForSlot(t, r.volumes)) > 0
+}
 
 // CanGoAlong reports whether a task may be assigned to whichever node a service that shares its volumes gets.
 func (m *Map) CanGoAlong(r *Spec, t *state.Task) bool {
 	if set, _ := m.SetOf(r, t, nil); set != nil {
 		return false
 	}
-	if m.Shares(r) {
-		return !slices.ContainsFunc(m.Ties(r, t), func(tie Tie) bool { return !tie.Loose && len(tie.Places) < 2 })
-	}
-	return !m.HasOwnVolume(r, t) && len(m.lostVolumes(r, t)) == 0
+	return !slices.ContainsFunc(m.Ties(r, t), func(tie Tie) bool { return !tie.Loose && len(tie.Locations) < 2 })
 }
 
 // HasDataOn reports whether a task has files on a node that its successors would follow. n may be nil.
@@ -207,7 +205,7 @@ func (m *Map) HasDataOn(n *state.Node, r *Spec, t *state.Task) bool {
 		return false
 	}
 	p, found := m.pathOn(n, r, t)
-	hasFiles := found && m.holdsBack(n, t, p)
+	hasFiles := found && m.holdsBack(t, p)
 	return hasFiles || m.VolumeOn(n, r, t) != nil
 }
 
@@ -221,7 +219,7 @@ func (m *Map) Stays(n *state.Node, r *Spec, t *state.Task) bool {
 // Unreported reports whether a task follows named volumes, none of which its node has reported yet. n may be nil.
 func (m *Map) Unreported(n *state.Node, r *Spec, t *state.Task) bool {
 	return m.FollowsVolumes(r) && !slices.ContainsFunc(r.volumes, func(name string) bool {
-		return n != nil && n.Volume(m.VolumeName(name, n, t)) != nil
+		return n != nil && m.inventory.Find(n.ID, m.VolumeName(name, n, t)).Exists()
 	})
 }
 

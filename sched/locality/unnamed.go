@@ -12,17 +12,15 @@ import (
 
 // tieTo returns the tie of a task to a node's path. It is loose unless the task would miss files from there.
 func (m *Map) tieTo(n *state.Node, t *state.Task, p state.DataPath) pathTie {
-	return pathTie{node: n, path: p, loose: !m.holdsBack(n, t, p)}
+	return pathTie{node: n, path: p, loose: !m.holdsBack(t, p)}
 }
 
-// holdsBack reports whether a node's directory or kept volume has data for which a task waits.
-func (m *Map) holdsBack(n *state.Node, t *state.Task, p state.DataPath) bool {
+// holdsBack reports whether a directory or kept volume has data for which a task waits.
+func (m *Map) holdsBack(t *state.Task, p state.DataPath) bool {
 	if p.Kind == state.PathDirectory {
 		return !p.Unused
 	}
-
-	spec := &m.services[t.ServiceID].Spec
-	return p.KindFor(spec) == state.DataUnnamed || p.IsUnreported(spec, n)
+	return p.KindFor(&m.services[t.ServiceID].Spec) == state.DataUnnamed
 }
 
 // lostKept returns the tie of a task whose kept volume was on a removed node. It is zero if there is no such volume, or
@@ -33,19 +31,17 @@ func (m *Map) lostKept(r *Spec, t *state.Task) pathTie {
 		return pathTie{}
 	}
 
-	for _, l := range slices.Backward(m.cluster.LostVolumes) {
+	for _, h := range slices.Backward(m.inventory.Lost()) {
+		l := h.Lost
 		isOwn := state.IsKeptBy(l.Name, t.ServiceName, t.Slot) && !s.CreatedAt.After(l.Removed)
 		if !isOwn || state.IsRenewedAfter(s.Spec.Labels, l.Removed) || slices.Contains(m.Volumes(r, t), l.Name) {
 			continue
 		}
 
-		for _, id := range sorted(m.nodesWithPaths) {
-			n := m.nodes[id]
-			for _, p := range n.Paths {
-				replacesIt := p.Volume == l.Name || p.Created > l.Removed.Unix()
-				if p.Kind == state.PathKept && replacesIt && m.usesPath(n, r, t, p) {
-					return m.tieTo(n, t, p)
-				}
+		for _, kept := range m.inventory.CreatedFor(t.ServiceName, t.Slot) {
+			replacesIt := kept.Name == l.Name || kept.Created.Unix() > l.Removed.Unix()
+			if kept.Kind == state.PathKept && replacesIt && m.usesPath(kept.Node, r, t, *kept.Path) {
+				return m.tieTo(kept.Node, t, *kept.Path)
 			}
 		}
 
@@ -92,7 +88,7 @@ func (at pathTie) isNeeded(s *state.Service) bool {
 }
 
 // apartFrom returns the tie of a task that needs a path, and whose named volume is on another node.
-func (at pathTie) apartFrom(volume Place) pathTie {
+func (at pathTie) apartFrom(volume Location) pathTie {
 	if at.path.Kind == state.PathDirectory {
 		at.hold = reason.Sprintf("waits because its directory %s is on %s, and its volume %s on %s: bring the volume "+
 			"with `meshswarm volume move %[3]s --to %[2]s`", reason.Private(at.path.Path), at.node.Name(),
@@ -114,12 +110,12 @@ func (m *Map) besideSet(r *Spec, t *state.Task, set Tie) Tie {
 	}
 
 	at := m.pathTie(r, t)
-	isWithSet := at.node == set.Places[0].Node || slices.Contains(m.Volumes(r, t), at.path.Volume)
+	isWithSet := at.node == set.Locations[0].Node || slices.Contains(m.Volumes(r, t), at.path.Volume)
 	switch {
 	case isWithSet, !at.isNeeded(s), at.path.IsCacheFor(r.Spec.ContainerSpec):
 		return set
 	case at.hold.Empty():
-		at = at.apartFrom(set.Places[0])
+		at = at.apartFrom(set.Locations[0])
 	}
 	return m.tie(at, s)
 }
@@ -139,7 +135,7 @@ func (m *Map) besideRestored(r *Spec, t *state.Task, restored Tie) Tie {
 		return m.tie(lost, s)
 	}
 
-	to := restored.Places[0].Node
+	to := restored.Locations[0].Node
 	for _, set := range m.sets {
 		if set.MovesWith(t) && set.Holder != to.ID && set.IsAwaitedBy(&s.Spec) && !m.nodes[set.Holder].Answers() {
 			return awaitsRestore(set)
@@ -217,8 +213,8 @@ func (m *Map) awaitsExamination(t *state.Task) Tie {
 			continue
 		}
 
-		for _, p := range n.Paths {
-			if p.Provisional && m.usesPath(n, r, t, p) && !p.IsCacheFor(r.Spec.ContainerSpec) {
+		for _, h := range m.inventory.Claimed(c) {
+			if p := *h.Path; p.Provisional && m.usesPath(n, r, t, p) && !p.IsCacheFor(r.Spec.ContainerSpec) {
 				hold := reason.Sprintf("waits until node %s has looked for files in %s", n.Name(), p.Path)
 				return Tie{Hold: hold, Wait: state.UnnamedWait + stopGrace(r)}
 			}

@@ -1,0 +1,295 @@
+package former
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// Tasks is the scheduler's index of tasks. It includes the decisions of the current pass.
+type Tasks interface {
+	// Live returns a service's tasks that should run and have not ended, by place, the newest of each first.
+	Live(serviceID string) []*state.Task
+	// InPlace returns the tasks in the place of t, the oldest first.
+	InPlace(t *state.Task) []*state.Task
+	// DiskUsers returns the tasks whose volumes t inherits, the most recent last.
+	DiskUsers(t *state.Task) []*state.Task
+	// On yields the tasks of a node, in any order.
+	On(nodeID string) iter.Seq[*state.Task]
+}
+
+// Map is where the swarm's data lives. The scheduler tells it of every change.
+type Map struct {
+	tasks Tasks
+	rules Rules
+	// view is read only for what no pass changes, such as volume sets.
+	view     state.View
+	sets     []*state.VolumeSet
+	cluster  *state.Cluster
+	nodes    map[string]*state.Node
+	services map[string]*state.Service
+	specs    map[string]map[uint64]*Spec // by the service's ID and the version
+	shared   set                         // the IDs of services with state.SharesVolumes
+
+	// These indexes leave out unchanged volumes, which hold no data.
+	nodesByOwner     map[owner]set  // nodes with volumes that were created for a slot
+	nodesByVolume    map[string]set // nodes with a volume of this name
+	duplicateVolumes set            // names of volumes that several nodes have
+
+	servicesByVolume map[string]set // services that mount a volume of this name
+	nodesWithPaths   set
+
+	inventory *state.Inventory
+}
+
+type set = map[string]struct{}
+
+// owner is the slot that data belongs to, with the service's name, so that a service which is removed and created again
+// finds its data. The zero owner is for volumes that were created by hand.
+type owner struct {
+	service string
+	slot    int
+}
+
+// New returns an empty Map. The volume sets are those of v.
+func New(tasks Tasks, rules Rules, v state.View) *Map {
+	return &Map{
+		tasks: tasks, rules: rules, view: v, sets: v.VolumeSets(), cluster: &state.Cluster{},
+		nodes: map[string]*state.Node{}, services: map[string]*state.Service{}, specs: map[string]map[uint64]*Spec{},
+		nodesByOwner: map[owner]set{}, nodesByVolume: map[string]set{}, servicesByVolume: map[string]set{},
+		shared: set{}, duplicateVolumes: set{}, nodesWithPaths: set{},
+		inventory: state.NewInventory(v),
+	}
+}
+
+// SetView switches to a later view, whose volume sets count from now on.
+func (m *Map) SetView(v state.View, setsChanged bool) {
+	m.view = v
+	if setsChanged {
+		m.sets = v.VolumeSets()
+		m.inventory.SetVolumeSets(m.sets)
+	}
+}
+
+// SetCluster records the next version of the cluster.
+func (m *Map) SetCluster(c *state.Cluster) {
+	m.cluster = c
+	m.inventory.SetCluster(c)
+}
+
+// SetNode records the next version of a node, or nil for one that was removed.
+func (m *Map) SetNode(id string, n *state.Node) {
+	old, next := cmp.Or(m.nodes[id], &state.Node{}), cmp.Or(n, &state.Node{})
+	delete(m.nodes, id)
+	if n != nil {
+		m.nodes[id] = n
+	}
+	if !slices.EqualFunc(old.Volumes, next.Volumes, state.Volume.Equal) {
+		m.indexVolumes(id, old.Volumes, next.Volumes)
+	}
+	m.inventory.SetNode(id, n)
+	delete(m.nodesWithPaths, id)
+	if len(next.Paths) > 0 {
+		m.nodesWithPaths[id] = struct{}{}
+	}
+}
+
+func (m *Map) indexVolumes(node string, old, next []state.Volume) {
+	for _, v := range old {
+		removeFrom(m.nodesByOwner, owner{v.Service, v.Slot}, node)
+		removeFrom(m.nodesByVolume, v.Name, node)
+		if len(m.nodesByVolume[v.Name]) < 2 {
+			delete(m.duplicateVolumes, v.Name)
+		}
+	}
+	for _, v := range next {
+		if v.Unchanged {
+			continue
+		}
+		addTo(m.nodesByOwner, owner{v.Service, v.Slot}, node)
+		addTo(m.nodesByVolume, v.Name, node)
+		if len(m.nodesByVolume[v.Name]) > 1 {
+			m.duplicateVolumes[v.Name] = struct{}{}
+		}
+	}
+}
+
+// SetService records the next version of a service, or nil for one that was deleted. It reports whether tasks that wait
+// for their data may no longer have to.
+func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
+	old := m.services[id]
+	wasSingle := m.Single(id)
+	wasSharing := m.sharing(id) != nil
+	wasShared := m.isShared(id)
+	delete(m.services, id)
+	delete(m.shared, id)
+	if s != nil {
+		m.services[id] = s
+	}
+	if s != nil && !s.PendingDelete && state.SharesVolumes(&s.Spec) {
+		m.shared[id] = struct{}{}
+	}
+	differs := func(label string) bool { return old.Spec.Labels[label] != s.Spec.Labels[label] }
+	if old != nil && s != nil && slices.ContainsFunc(dataLabels, differs) {
+		return true
+	}
+	noLongerSingle := wasSingle && !m.Single(id)
+	noLongerSharing := wasSharing && m.sharing(id) == nil
+	return noLongerSingle || noLongerSharing || wasShared != m.isShared(id)
+}
+
+// dataLabels are the labels of a service that change what ties its tasks to nodes.
+var dataLabels = []string{
+	state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds, state.LabelKeepUnnamed,
+	state.LabelUnnamedGeneration, state.LabelVolumeCopies, state.LabelVolumeOffSite, state.LabelUpdateSnapshot,
+}
+
+// AddSpec records a new revision. allows reports whether a node satisfies its constraints.
+func (m *Map) AddSpec(revision *state.Revision, allows func(*state.Node) bool) *Spec {
+	r := newSpec(revision, allows)
+	if m.specs[r.ServiceID] == nil {
+		m.specs[r.ServiceID] = map[uint64]*Spec{}
+	}
+	m.specs[r.ServiceID][r.SpecVersion] = r
+	for _, name := range r.plain {
+		addTo(m.servicesByVolume, name, r.ServiceID)
+	}
+	return r
+}
+
+// RemoveSpec forgets a revision that was deleted.
+func (m *Map) RemoveSpec(serviceID string, version uint64) {
+	all := m.specs[serviceID]
+	r := all[version]
+	if r == nil {
+		return
+	}
+	delete(all, version)
+	if len(all) == 0 {
+		delete(m.specs, serviceID)
+	}
+	for _, name := range r.plain {
+		removeFrom(m.servicesByVolume, name, serviceID)
+	}
+	for _, other := range all {
+		for _, name := range other.plain {
+			addTo(m.servicesByVolume, name, serviceID)
+		}
+	}
+}
+
+// spec returns the revision of a task, or nil.
+func (m *Map) spec(t *state.Task) *Spec { return m.specs[t.ServiceID][t.SpecVersion] }
+
+// current returns the revision that new tasks of an existing service get, or nil.
+func (m *Map) current(serviceID string) *Spec {
+	return m.specs[serviceID][m.services[serviceID].SpecVersion]
+}
+
+// Mounters returns the IDs of the services that mount a volume, in some revision, sorted.
+func (m *Map) Mounters(volume string) []string { return sorted(m.servicesByVolume[volume]) }
+
+// HasDuplicates reports whether two nodes have data in volumes of the same name.
+func (m *Map) HasDuplicates() bool { return len(m.duplicateVolumes) > 0 }
+
+// Place is a node with data that a task should use.
+type Place struct {
+	Node *state.Node
+	// Volume is the name of a volume, or a path.
+	Volume string
+	// With is the service that the data is shared with, or "" if it is the task's own.
+	With string
+}
+
+// get returns the volume, or nil if the node has not reported it yet.
+func (c Place) get() *state.Volume { return data(c.Node, c.Volume) }
+
+// data returns a node's volume with this name, if it holds data. n may be nil.
+func data(n *state.Node, name string) *state.Volume {
+	if n == nil {
+		return nil
+	}
+	if v := n.Volume(name); v != nil && !v.Unchanged {
+		return v
+	}
+	return nil
+}
+
+// nodesWith returns the nodes that have data in a volume.
+func (m *Map) nodesWith(name string) (all []Place) {
+	for _, id := range sorted(m.nodesByVolume[name]) {
+		n := m.nodes[id]
+		if v := data(n, name); v != nil {
+			all = append(all, Place{n, name, v.Service})
+		}
+	}
+	return all
+}
+
+// has returns the first volume with data that a task would use on a node and that satisfies accept, or nil.
+func (m *Map) has(n *state.Node, r *Spec, t *state.Task, accept func(v *state.Volume) bool) *state.Volume {
+	if n == nil || len(n.Volumes) == 0 {
+		return nil
+	}
+	for _, name := range r.volumes {
+		if v := data(n, m.VolumeName(name, n, t)); v != nil && accept(v) {
+			return v
+		}
+	}
+	return nil
+}
+
+// VolumeOn returns a volume with data that a task of the revision would use on a node, or nil. n may be nil.
+func (m *Map) VolumeOn(n *state.Node, r *Spec, t *state.Task) *state.Volume {
+	return m.has(n, r, t, func(*state.Volume) bool { return true })
+}
+
+// VolumeName returns the name that a volume would have if the task ran on a node.
+func (m *Map) VolumeName(name string, n *state.Node, t *state.Task) string {
+	if !isTemplate(name) {
+		return name
+	}
+	var labels map[string]string
+	if s := m.services[t.ServiceID]; s != nil {
+		labels = s.Spec.Labels
+	}
+	there := *t
+	there.NodeID = n.ID
+	out, err := state.NewPlaceholders(&there, labels, n.Description.Hostname, n.Description.Platform).Expand(name)
+	if err != nil {
+		return ""
+	}
+	return out
+}
+
+func isTemplate(name string) bool { return strings.Contains(name, "{{") }
+
+// FollowsVolumes reports whether tasks of a revision are placed where their named volumes are.
+func (m *Map) FollowsVolumes(r *Spec) bool { return len(r.volumes) > 0 && m.waits(r.ServiceID) }
+
+// waits reports whether a service's tasks wait for their data, which they do unless its state.LabelVolumeWait is 0s.
+func (m *Map) waits(serviceID string) bool {
+	wait, limited := state.VolumeWait(m.services[serviceID])
+	return !limited || wait > 0
+}
+
+// addTo adds a key to one of several sets, and removeFrom removes it.
+func addTo[K comparable](sets map[K]set, of K, key string) {
+	if sets[of] == nil {
+		sets[of] = set{}
+	}
+	sets[of][key] = struct{}{}
+}
+
+func removeFrom[K comparable](sets map[K]set, of K, key string) {
+	delete(sets[of], key)
+	if len(sets[of]) == 0 {
+		delete(sets, of)
+	}
+}
+
+func sorted[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
