@@ -21,10 +21,6 @@ func (x boardTasks) Live(serviceID string) (tasks []*state.Task) {
 	return tasks
 }
 
-func (x boardTasks) InPlace(t *state.Task) []*state.Task {
-	return x.b.services[t.ServiceID].tasksIn(t.Place())
-}
-
 func (x boardTasks) DiskUsers(t *state.Task) []*state.Task {
 	return x.b.services[t.ServiceID].diskUsers(t)
 }

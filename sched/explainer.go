@@ -156,7 +156,7 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 		}
 	}
 	ex.explainNodes(e, s, r)
-	ex.explainRecords(e)
+	ex.explainClaims(e, s)
 	ex.explainSharers(e, s)
 	ex.explainSets(e)
 	ex.explainPorts(e, s, b.view.Nodes())

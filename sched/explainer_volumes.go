@@ -42,46 +42,38 @@ func (ex *explainer) sharedNode(s *serviceInfo, r *revisionInfo) *state.Node {
 	return nil
 }
 
-// maxRecords is how many records an explanation names.
-const maxRecords = 5
+// maxClaims is how many claims an explanation names.
+const maxClaims = 5
 
-// explainRecords adds the records of where the service's data lives (state.Node.Claims), which place its tasks. It
-// omits volumes in a set, whose holder overrides the records.
-func (ex *explainer) explainRecords(e *explanation) {
+// explainClaims adds the claims that place the service's tasks.
+func (ex *explainer) explainClaims(e *explanation, s *serviceInfo) {
 	var all []reason.Message
-	for _, id := range sorted(ex.b.nodes) {
-		n := ex.b.nodes[id].node
-		if n == nil {
-			continue
-		}
-		for _, record := range n.Claims {
-			if record.Service == e.Service && ex.b.view.VolumeSetOf(record.Name) == nil {
-				all = append(all, describeRecord(n, record))
-			}
-		}
+	for _, c := range ex.b.data.PlacingClaims(s.service) {
+		all = append(all, describeClaim(c.Node, c.Claim))
 	}
-	if len(all) > maxRecords {
-		all = append(all[:maxRecords], reason.Sprintf("%d more", len(all)-maxRecords))
+
+	if len(all) > maxClaims {
+		all = append(all[:maxClaims], reason.Sprintf("%d more", len(all)-maxClaims))
 	}
 	if len(all) > 0 {
-		e.summarize("its tasks follow the record of %s", reason.Join(all, ", and of "))
+		e.summarize("its tasks go to their claim on %s", reason.Join(all, ", and on "))
 	}
 }
 
-func describeRecord(n *state.Node, record state.Claim) reason.Message {
+func describeClaim(n *state.Node, claim state.Claim) reason.Message {
 	what, whose := "volume ", "all replicas"
-	name := reason.Public(record.Name)
-	switch record.Kind {
+	name := reason.Public(claim.Name)
+	switch claim.Kind {
 	case state.PathDirectory:
 		what = "directory "
-		name = reason.Private(record.Name)
+		name = reason.Private(claim.Name)
 	case state.PathKept:
 		what = "the unnamed volume at "
 	}
-	if record.Slot > 0 {
-		whose = fmt.Sprint("replica ", record.Slot)
+	if claim.Slot > 0 {
+		whose = fmt.Sprint("replica ", claim.Slot)
 	}
-	if v := n.Volume(record.Name); v != nil && v.Unchanged {
+	if v := n.Volume(claim.Name); v != nil && v.Unchanged {
 		whose += ", no data yet"
 	}
 	return reason.Sprintf("%s%s on %s (%s)", what, name, n.Name(), whose)

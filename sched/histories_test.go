@@ -3,56 +3,86 @@ package sched
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/sched/locality"
 	"github.com/meshswarm/meshswarm/state"
 )
 
 var (
-	histories   = flag.Int("histories", 40, "the number of random histories in each test")
-	withDeploys = flag.Bool("deploys", false, "let some services of the histories share their volumes")
-	traceFile   = flag.String("trace", "", "write the histories and their results here, to compare two versions")
+	histories = flag.Int("histories", 40, "the number of random histories in each test")
+	traceFile = flag.String("trace", "", "write the histories and their results here, to compare two versions")
 )
 
-// TestRecordsAgreeWithInference asks the former rules, too, whenever the scheduler places a task by its claims. Up to
-// the first difference in a history, both have seen the same state.
-func TestRecordsAgreeWithInference(t *testing.T) {
-	defer func() { locality.OnAnswer = nil }()
-
+// TestTasksReturnToTheirData runs random histories with all kinds of data, and remembers by itself which volume each
+// slot has used. A task that waits for its data never starts beside another one while that exists, however long ago the
+// slot's last task has ended.
+func TestTasksReturnToTheirData(t *testing.T) {
 	var all strings.Builder
-	var answers, differing int
 	for seed := range uint64(*histories) {
-		var trace strings.Builder
-		var difference string
-		locality.OnAnswer = func(task *state.Task, formerly, now string) {
-			answers++
-			if formerly != now && difference == "" {
-				difference = fmt.Sprintf("%s.%d %s: formerly %s, now %s", task.ServiceName, task.Slot, task.ID, formerly, now)
-				fmt.Fprintf(&trace, "DIFFERENCE in history %d: %s\n", seed, difference)
-				differing++
-			}
-		}
-
-		runHistory(t, seed, &trace)
-		fmt.Fprintf(&all, "history %d\n%s", seed, trace.String())
-		if difference != "" {
-			t.Logf("history %d: %s", seed, difference)
-		}
+		fmt.Fprintf(&all, "history %d\n%s", seed, runHistory(t, seed))
 	}
 
-	t.Logf("%d answers; %d of %d histories have a difference", answers, differing, *histories)
 	if *traceFile == "" {
 		return
 	}
 	if err := os.WriteFile(*traceFile, []byte(all.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// usedVolumes has the ID of the node on which each slot has last run with a volume.
+type usedVolumes map[slotVolume]string
+
+type slotVolume struct {
+	service, volume string
+	slot            int
+}
+
+// check returns what is wrong with the nodes of the tasks that should run, and remembers those.
+func (used usedVolumes) check(v state.View) error {
+	maps.DeleteFunc(used, func(key slotVolume, nodeID string) bool {
+		return v.Node(nodeID) == nil || v.Node(nodeID).Volume(key.volume) == nil
+	})
+
+	for _, t := range v.Tasks() {
+		s, n := v.Service(t.ServiceID), v.Node(t.NodeID)
+		if s == nil || n == nil || !underway(t) {
+			continue
+		}
+
+		c := v.Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec
+		names := state.TaskVolumes(t, c, s.Spec.Labels, n.Description)
+		_, isLimited := state.VolumeWait(s)
+		isReader := slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool { return m.ReadOnly }) // follows the writer
+
+		for _, name := range names {
+			if isLimited || s.Mode().PerNode() || (state.SharesVolumes(&s.Spec) && !state.RunsOnce(s)) {
+				maps.DeleteFunc(used, func(key slotVolume, _ string) bool { return key.service == s.Spec.Name })
+				continue
+			}
+
+			key := slotVolume{s.Spec.Name, name, t.Slot}
+			if last := used[key]; last != "" && last != n.ID && len(names) == 1 && !isReader {
+				return fmt.Errorf("task %s is on %s, and its volume %s on %s", t.ID, n.ID, name, last)
+			}
+
+			if state.RunsOnce(s) { // whichever slot its task gets next
+				maps.DeleteFunc(used, func(o slotVolume, _ string) bool {
+					return o.service == key.service && o.volume == name
+				})
+			}
+			used[key] = n.ID
+		}
+	}
+	return nil
 }
 
 // history draws the commands of a scenario with all kinds of data.
@@ -63,20 +93,21 @@ type history struct {
 
 func (h history) pick(from ...string) string { return from[h.random.IntN(len(from))] }
 
-// runHistory writes the commands of a history, each with the tasks and volumes that result. At every few steps it
+// runHistory returns the commands of a history, each with the tasks and volumes that result. At every few steps it
 // starts a new leader.
-func runHistory(t *testing.T, seed uint64, trace *strings.Builder) {
+func runHistory(t *testing.T, seed uint64) string {
 	h := history{&scenario{world: newWorld(t), specs: map[string]map[string][]string{}}, rand.New(rand.NewPCG(seed, 1))}
 	defer h.close()
 	for _, line := range []string{"network ingress ingress", "node a", "node b", "node c"} {
 		h.command(strings.Fields(line))
 	}
+	var trace strings.Builder
+	used := usedVolumes{}
 	for range 50 {
 		if h.random.IntN(4) == 0 {
 			h.lead()
 		}
 		line := h.next()
-		fmt.Fprintf(trace, "> %s\n", line)
 		h.command(strings.Fields(line))
 		h.settle()
 		if h.random.IntN(4) > 0 {
@@ -84,8 +115,13 @@ func runHistory(t *testing.T, seed uint64, trace *strings.Builder) {
 			h.prepare()
 			h.work()
 		}
-		fmt.Fprintf(trace, "%s%s", h.placements(), h.volumes())
+
+		fmt.Fprintf(&trace, "> %s\n%s%s", line, h.placements(), h.volumes())
+		if err := used.check(h.store.View()); err != nil {
+			t.Fatalf("history %d: %v:\n%s", seed, err, trace.String())
+		}
 	}
+	return trace.String()
 }
 
 // placements lists the tasks that should run, with their nodes.
@@ -160,9 +196,7 @@ func (h history) labels(service string) string {
 	if stack, _, inStack := strings.Cut(service, "_"); inStack {
 		labels += " label=" + state.LabelStack + "=" + stack
 	}
-	if *withDeploys {
-		labels += " " + h.pick("", "", "label="+state.LabelVolumePlacement+"="+state.VolumesShared)
-	}
+	labels += " " + h.pick("", "", "label="+state.LabelVolumePlacement+"="+state.VolumesShared)
 	return labels + " " + h.pick("", "", "", "", "", "label="+state.LabelVolumeWait+"="+h.pick("0s", "30s"),
 		"label="+state.LabelLinkedVolumes+"=y")
 }
@@ -258,4 +292,25 @@ func (h history) nextShared() string {
 	}
 	volume := state.LocalVolumes(h.store.View().Service(t.ServiceID).Spec.TaskTemplate.ContainerSpec)[0]
 	return h.pick("report "+t.ID+" failed crash", "report "+t.ID+" failed crash", "write "+t.NodeID+" "+volume)
+}
+
+// The claims of removed services do not fill a node.
+func TestOldClaimsAreLimited(t *testing.T) {
+	s := &scenario{world: newWorld(t), specs: map[string]map[string][]string{}}
+	defer s.close()
+	for _, line := range []string{"network ingress ingress", "node a", "service db volume=cache", "work"} {
+		s.command(strings.Fields(line))
+	}
+
+	own := s.store.View().Node("a").Claims
+	s.changeNode("a", func(n *state.Node) {
+		for i := range state.MaxVolumes {
+			n.Claims = append(n.Claims, state.Claim{Service: fmt.Sprintf("job%04d", i), Slot: 1, Name: "cache"})
+		}
+	})
+	s.settle()
+
+	if got := s.store.View().Node("a").Claims; len(own) != 1 || !slices.Equal(got, own) {
+		t.Errorf("the node has %d claims, want only %v", len(got), own)
+	}
 }

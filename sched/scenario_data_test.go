@@ -47,7 +47,7 @@ func (s *scenario) dataCommand(f []string) string {
 			}
 		}
 		return text
-	case "records":
+	case "claims":
 		rows := []string{"NODE\tSERVICE\tSLOT\tDATA"}
 		for _, n := range s.store.View().Nodes() {
 			for _, r := range n.Claims {

@@ -172,7 +172,7 @@ func (s *scenario) command(f []string) string {
 			Unused: len(f) > 5,
 		})
 		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
-	case "rmvolume", "write", "keep", "records", "level", "forget", "waits":
+	case "rmvolume", "write", "keep", "claims", "level", "forget", "waits":
 		return s.dataCommand(f)
 	case "storage": // storage NAME OPTION=VALUE: a cluster volume
 		s.clusterVolume(f[1], f[2:])

@@ -94,7 +94,7 @@ type VolumeAnswer struct {
 const Unclaimed = -1
 
 // UsedDuplicate says that a service with one task used a node's duplicate of a volume last, while other nodes had one,
-// too.
+// too. It is stored data of 0.7 and older, which agent/migrate turns into a Claim.
 type UsedDuplicate struct {
 	Volume string `json:"Volume"`
 	// Service is the name, so that it holds for a service that is removed and created again.
@@ -133,13 +133,10 @@ func (l LostVolume) ReplacedBy(n *Node) bool {
 	return createdSince || l.Is(n)
 }
 
-// SetVolumes replaces the node's volumes, and forgets the use of those that are gone: a later one with the name has
-// other data.
+// SetVolumes replaces the node's volumes, and forgets which of those that are gone were External: a later one with the
+// name has other data.
 func (n *Node) SetVolumes(volumes []Volume) {
 	n.Volumes = volumes
-	n.UsedDuplicates = slices.DeleteFunc(n.UsedDuplicates, func(u UsedDuplicate) bool {
-		return !slices.ContainsFunc(volumes, func(v Volume) bool { return v.Name == u.Volume })
-	})
 	n.External = slices.DeleteFunc(n.External, func(name string) bool { return n.Volume(name) == nil })
 }
 

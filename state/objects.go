@@ -189,8 +189,7 @@ type Node struct {
 	// Volumes are the volumes with data on the node's own disk that tasks of services used, or that were created for
 	// them, as last reported by the node, by name.
 	Volumes []Volume `json:"Volumes,omitempty"`
-	// UsedDuplicates has the Volumes that a service used last while other nodes had the same name, too. The leader
-	// writes it.
+	// UsedDuplicates is read only by agent/migrate.
 	UsedDuplicates []UsedDuplicate `json:"UsedCopies,omitempty"`
 	// Claims say which services use the data here, sorted by CompareClaims. The leader writes them.
 	Claims []Claim `json:"Records,omitempty"`

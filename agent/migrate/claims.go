@@ -150,6 +150,10 @@ func (w claimWriter) fromUsedDuplicates(n *state.Node) {
 		}
 		w.insert(n.ID, c)
 	}
+
+	if len(n.UsedDuplicates) > 0 { // nothing would keep them true
+		w.edit(n.ID, func(n *state.Node) { n.UsedDuplicates = nil })
+	}
 }
 
 // idleSlots returns the slots of a service that may have data, and of which no task tells.

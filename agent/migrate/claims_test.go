@@ -41,7 +41,7 @@ func TestMissingClaims(t *testing.T) {
 	global.Spec.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
 
 	withPath := database(1)
-	withPath.Spec.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: "/srv", Target: "/d"}}
+	withPath.Spec.TaskTemplate.ContainerSpec.Mounts[0] = mount.Mount{Type: mount.TypeBind, Source: "/srv", Target: "/d"}
 
 	assigned := endedTask("t1", 1, "a")
 	assigned.DesiredState, assigned.Status.State = swarm.TaskStateRunning, swarm.TaskStateAssigned
@@ -92,7 +92,8 @@ func TestMissingClaims(t *testing.T) {
 		{name: "a swarm whose claims last", objects: []state.Object{database(0), a}, level: state.Level},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			objects := []state.Object{&state.Cluster{ID: "swarm", Level: max(c.level, state.Oldest), LostVolumes: c.lost}}
+			cluster := &state.Cluster{ID: "swarm", Level: max(c.level, state.Oldest), LostVolumes: c.lost}
+			objects := []state.Object{cluster}
 			for _, o := range c.objects {
 				objects = append(objects, o.CloneObject())
 			}
@@ -103,6 +104,9 @@ func TestMissingClaims(t *testing.T) {
 
 			var got []string
 			for _, n := range store.View().Nodes() {
+				if len(n.UsedDuplicates) > 0 {
+					t.Errorf("node %s still has %v", n.ID, n.UsedDuplicates)
+				}
 				for _, claim := range n.Claims {
 					got = append(got, fmt.Sprintf("%s %s.%d %s", n.ID, claim.Service, claim.Slot, claim.Name))
 				}

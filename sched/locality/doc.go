@@ -1,18 +1,21 @@
-// Package locality knows where the data of tasks lives: named volumes, the directories that the swarm has created for
-// bind mounts, and kept unnamed volumes. It says to which nodes that data ties a task (Map.Ties), and keeps the records
-// of it up to date (Map.Changes). Package sched decides whether the task fits there, and assigns it.
+// Package locality says to which nodes its data ties a task (Map.Ties), and keeps the claims on that data up to date
+// (Map.Changes). Package sched decides whether the task fits there, and assigns it.
 //
-// A task's data is looked up in this order:
+// A state.Holding is data on one node: a named volume, an unnamed volume that a slot keeps, or a directory. A
+// state.Claim says that a service, or one of its slots, uses a holding. state.Inventory knows both. The rule is:
 //
-//	sets.go     the holder of a volume set, for volumes that have copies or are moving
-//	records.go  state.Node.Claims
-//	shared.go   without a record, for services with state.SharesVolumes: where the volume is, or is in use
-//	history.go  without a record, for all other services: inferred from earlier tasks and the volumes' labels, with
-//	            duplicates.go, sharers_data.go, project_volumes.go and pinned.go; paths.go does the same for paths
+//	A task goes to its claims. A task without one chooses, and claims what it gets.
 //
-// unnamed.go has what holds a task back for its kept volumes and directories.
-// sharers.go finds the services that have to run on one node. The leader records the place as soon as a task has used
-// it. Stored swarms may have data without a record, whose place is inferred.
+// The files follow that rule:
+//
+//	claims.go    writes a claim with the assignment, and ends it with its holding
+//	volumes.go   takes a task to its claims on named volumes, and paths.go to those on directories and kept volumes
+//	choose.go    finds a named volume without a claim, or asks the user; pinned.go has the services that get a new one
+//	company.go   keeps the users of a volume together while it has no data; sharers.go says who they are
+//	lost.go      holds a task whose data was on a removed node, and unnamed.go one whose kept volumes are not ready
+//
+// A volume set overrides the claims: sets.go ties a task to the holder of volumes that have copies or are moving, and
+// inplace.go to the node on which its data was restored.
 //
 // A Map does no I/O, and is for one goroutine. sched/DESIGN.md gives the reasons for the rules.
 package locality

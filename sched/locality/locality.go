@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/sched/locality/former"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -15,8 +14,6 @@ import (
 type Tasks interface {
 	// Live returns a service's tasks that should run and have not ended, by place, the newest of each first.
 	Live(serviceID string) []*state.Task
-	// InPlace returns the tasks in the place of t, the oldest first.
-	InPlace(t *state.Task) []*state.Task
 	// DiskUsers returns the tasks whose volumes t inherits, the most recent last.
 	DiskUsers(t *state.Task) []*state.Task
 	// On yields the tasks of a node, in any order.
@@ -40,7 +37,6 @@ type Map struct {
 
 	inventory *state.Inventory
 	due       dueClaims
-	former    *former.Map
 }
 
 type set = map[string]struct{}
@@ -51,13 +47,11 @@ func New(tasks Tasks, rules Rules, v state.View) *Map {
 		tasks: tasks, rules: rules, view: v, sets: v.VolumeSets(), cluster: &state.Cluster{},
 		nodes: map[string]*state.Node{}, services: map[string]*state.Service{}, specs: map[string]map[uint64]*Spec{},
 		servicesByVolume: map[string]set{}, shared: set{}, inventory: state.NewInventory(v), due: newDueClaims(),
-		former: former.New(tasks, rules, v),
 	}
 }
 
 // SetView switches to a later view, whose volume sets count from now on.
 func (m *Map) SetView(v state.View, setsChanged bool) {
-	m.former.SetView(v, setsChanged)
 	m.view = v
 	if setsChanged {
 		m.setsChanged(v.VolumeSets())
@@ -68,7 +62,6 @@ func (m *Map) SetView(v state.View, setsChanged bool) {
 
 // SetCluster records the next version of the cluster.
 func (m *Map) SetCluster(c *state.Cluster) {
-	m.former.SetCluster(c)
 	m.cluster = c
 	m.inventory.SetCluster(c)
 }
@@ -81,7 +74,6 @@ func (m *Map) SetNode(id string, n *state.Node) {
 		m.nodes[id] = n
 	}
 
-	m.former.SetNode(id, n)
 	m.inventory.SetNode(id, n)
 	m.nodeChanged(id, old, next)
 }
@@ -89,7 +81,6 @@ func (m *Map) SetNode(id string, n *state.Node) {
 // SetService records the next version of a service, or nil for one that was deleted. It reports whether tasks that wait
 // for their data may no longer have to.
 func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
-	m.former.SetService(id, s)
 	old := m.services[id]
 	wasSingle := m.Single(id)
 	wasSharing := m.sharing(id) != nil
@@ -121,7 +112,6 @@ var dataLabels = []string{
 // AddSpec records a new revision. allows reports whether a node satisfies its constraints.
 func (m *Map) AddSpec(revision *state.Revision, allows func(*state.Node) bool) *Spec {
 	r := newSpec(revision, allows)
-	r.former = m.former.AddSpec(revision, allows)
 	if m.specs[r.ServiceID] == nil {
 		m.specs[r.ServiceID] = map[uint64]*Spec{}
 	}
@@ -134,7 +124,6 @@ func (m *Map) AddSpec(revision *state.Revision, allows func(*state.Node) bool) *
 
 // RemoveSpec forgets a revision that was deleted.
 func (m *Map) RemoveSpec(serviceID string, version uint64) {
-	m.former.RemoveSpec(serviceID, version)
 	all := m.specs[serviceID]
 	r := all[version]
 	if r == nil {

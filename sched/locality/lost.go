@@ -3,6 +3,8 @@ package locality
 import (
 	"slices"
 
+	"github.com/docker/docker/api/types/mount"
+
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -65,4 +67,73 @@ func (m *Map) replacements(r *Spec, l *state.LostVolume) []Location {
 		return possible
 	}
 	return all
+}
+
+// withLostDirectory returns the tie of a task's paths, which is at unless the task misses a directory of a removed
+// node. That holds the task whatever else ties it, until a node reports the directory with files.
+func (m *Map) withLostDirectory(r *Spec, t *state.Task, at pathTie) pathTie {
+	l := m.lostDirectory(r, t)
+	if l == nil {
+		return at
+	}
+
+	isSingle := state.RunsOnce(m.services[t.ServiceID])
+	candidates := slices.DeleteFunc(m.inventory.Named(l.Name), func(h state.Holding) bool {
+		isOwn := h.Service == t.ServiceName && h.Slot == t.Slot
+		mayShareIt := isSingle && r.Allows(h.Node)
+		return !h.IsWritten() || (!isOwn && !mayShareIt)
+	})
+
+	switch {
+	case len(candidates) == 0:
+		return pathTie{
+			path: state.DataPath{Kind: state.PathDirectory, Path: l.Name},
+			hold: reason.Sprintf("waits for its directory %s, which was on the removed node %s",
+				reason.Private(l.Name), l.Node),
+		}
+	case !at.hold.Empty(), slices.ContainsFunc(candidates, func(h state.Holding) bool { return h.Node == at.node }):
+		return at
+	}
+
+	back := m.newestPath(r, t, candidates)
+	if at.path.Kind == state.PathKept && at.isNeeded(m.services[t.ServiceID]) {
+		return back.apartFrom(Location{Node: at.node, Volume: at.path.Volume})
+	}
+	return back
+}
+
+// lostDirectory returns the entry of a directory that a task's slot had on a removed node, or nil. It does not count if
+// the slot has that mount on another node.
+func (m *Map) lostDirectory(r *Spec, t *state.Task) *state.LostVolume {
+	s := m.services[t.ServiceID]
+	if len(r.binds) == 0 || !state.TiedByDirectories(s) {
+		return nil
+	}
+
+	for _, h := range m.inventory.Lost() {
+		isOfSlot := h.Service == t.ServiceName && (state.RunsOnce(s) || h.Slot == t.Slot)
+		if !isOfSlot || s.CreatedAt.After(h.Lost.Removed) || !m.binds(r, t, h.Name) {
+			continue
+		}
+
+		isOnPath := func(c state.NodeClaim) bool { return c.Kind == state.PathDirectory && c.Name == h.Name }
+		if !slices.ContainsFunc(m.inventory.SlotClaims(t.ServiceName, t.Slot), isOnPath) && !m.hasRunWith(t, h.Name) {
+			return h.Lost
+		}
+	}
+	return nil
+}
+
+// hasRunWith reports whether the last task of a slot has mounted a path on a node that is still in the swarm. It has no
+// claim there if it only reads the path.
+func (m *Map) hasRunWith(t *state.Task, path string) bool {
+	last := m.lastDiskUser(t)
+	return last != nil && m.nodes[last.NodeID] != nil && m.spec(last) != nil && m.binds(m.spec(last), last, path)
+}
+
+// binds reports whether a task of a revision mounts a path of the machine.
+func (m *Map) binds(r *Spec, t *state.Task, path string) bool {
+	return slices.ContainsFunc(r.binds, func(bind mount.Mount) bool {
+		return m.VolumeName(bind.Source, anyNode, t) == path
+	})
 }

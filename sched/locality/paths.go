@@ -100,7 +100,7 @@ func (m *Map) choosePath(r *Spec, t *state.Task) pathTie {
 		return found
 	}
 
-	return cmp.Or(m.tieWithoutData(r, t), m.besideHook(t, last))
+	return cmp.Or(m.besideCreator(r), m.besideHook(t, last))
 }
 
 // hasRunWithoutPaths reports whether the last task of a slot had the same mounts, on a node that has no data there. The
@@ -156,26 +156,14 @@ func (r *Spec) addsBinds(earlier *Spec) bool {
 	})
 }
 
-// tieWithoutData is choosePath for a task whose directories no node has: they were lost, or are about to be created.
-func (m *Map) tieWithoutData(r *Spec, t *state.Task) pathTie {
-	s := m.services[t.ServiceID]
-	if len(r.binds) == 0 || !state.TiedByDirectories(s) {
+// besideCreator returns a loose tie to another service with one task that is about to create one of a revision's
+// directories.
+func (m *Map) besideCreator(r *Spec) pathTie {
+	s := m.services[r.ServiceID]
+	if len(r.binds) == 0 || !state.TiedByDirectories(s) || !state.RunsOnce(s) {
 		return pathTie{}
 	}
-	single := state.RunsOnce(s)
-	for _, h := range m.inventory.Lost() {
-		l := h.Lost
-		mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, anyNode, t) == l.Name }
-		ofSlot := l.Service == t.ServiceName && (single || l.Slot == t.Slot)
-		if ofSlot && !s.CreatedAt.After(l.Removed) && slices.ContainsFunc(r.binds, mounts) {
-			return pathTie{path: state.DataPath{Kind: state.PathDirectory, Path: l.Name},
-				hold: reason.Sprintf("waits for its directory %s, which was on the removed node %s",
-					reason.Private(l.Name), l.Node)}
-		}
-	}
-	if !single {
-		return pathTie{}
-	}
+
 	for _, id := range sorted(m.services) {
 		o := m.services[id]
 		if id == s.ID || !state.RunsOnce(o) || !state.TiedByDirectories(o) {

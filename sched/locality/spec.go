@@ -7,7 +7,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/sched/locality/former"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -21,7 +20,6 @@ type Spec struct {
 	plain          []string // the volumes whose names are not templates
 	projectVolumes []string // the volumes that stand for a project's directories
 	binds          []mount.Mount
-	former         *former.Spec
 }
 
 func newSpec(r *state.Revision, allows func(*state.Node) bool) *Spec {

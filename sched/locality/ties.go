@@ -41,8 +41,7 @@ func (m *Map) MayTie(r *Spec) bool {
 
 // Ties returns what ties a task without a node, the strongest first. A later tie counts only if those before it are
 // loose, or their wait is over. A task that was created for one node can only be tied by a volume set.
-func (m *Map) Ties(r *Spec, t *state.Task) (ties []Tie) {
-	defer func() { m.compare(r, t, ties) }()
+func (m *Map) Ties(r *Spec, t *state.Task) []Tie {
 	if tie := m.restoreTie(r, t); tie.Exists() {
 		return []Tie{m.besideRestored(r, t, tie)}
 	}
@@ -112,18 +111,19 @@ func (m *Map) pathTie(r *Spec, t *state.Task) pathTie {
 	if len(r.binds) == 0 && !state.KeepsUnnamed(s.Spec.Labels) {
 		return pathTie{}
 	}
-	moved := m.movedUnnamed(t)
-	if moved.node != nil && !moved.loose {
-		return moved
+
+	at := m.movedUnnamed(t)
+	if at.node == nil || at.loose {
+		found := m.claimedPath(r, t)
+		if found.node == nil {
+			found = m.choosePath(r, t)
+		}
+		if at.node == nil || (!found.loose && found != pathTie{}) {
+			at = found
+		}
 	}
-	at := m.claimedPath(r, t)
-	if at.node == nil {
-		at = m.choosePath(r, t)
-	}
-	if moved.node != nil && (at.loose || at == pathTie{}) {
-		return moved
-	}
-	return at
+
+	return m.withLostDirectory(r, t, at)
 }
 
 // besideVolumes adjusts the tie of a task's path to the tie of its named volumes. Named volumes take precedence, except

@@ -131,7 +131,7 @@ func (m *Map) besideRestored(r *Spec, t *state.Task, restored Tie) Tie {
 	if hold := m.awaitsUnnamed(t); hold.Exists() && hold.Wait == 0 {
 		return hold
 	}
-	if lost := m.lostKept(r, t); !lost.hold.Empty() {
+	if lost := m.withLostDirectory(r, t, m.lostKept(r, t)); !lost.hold.Empty() {
 		return m.tie(lost, s)
 	}
 

@@ -60,7 +60,7 @@ func dropRepeated(n *state.Node) {
 // where its data is, so it gets no new tasks, and its message says why.
 func asFull(n, old *state.Node) {
 	dropRepeated(n)
-	n.Volumes, n.Paths, n.BindSources, n.UsedDuplicates = old.Volumes, old.Paths, old.BindSources, old.UsedDuplicates
+	n.Volumes, n.Paths, n.BindSources = old.Volumes, old.Paths, old.BindSources
 	n.MachinePaths = old.MachinePaths
 	n.Status.State = swarm.NodeStateDisconnected
 	n.SetMessage(reason.Public(state.FullNode))

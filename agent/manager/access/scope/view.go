@@ -161,13 +161,12 @@ func (s *selection) node(n *state.Node) *state.Node {
 		Status: n.Status, Down: n.Down, Downs: n.Downs, Leaving: n.Leaving, ControlAddr: n.ControlAddr,
 		Mesh: state.MeshIdentity{Endpoint: n.Mesh.Endpoint}, MinPort: n.MinPort, Unreached: n.Unreached, Disk: n.Disk,
 
-		Volumes:        only(n.Volumes, func(v state.Volume) bool { return s.volumes[v.Name] }),
-		UsedDuplicates: only(n.UsedDuplicates, func(u state.UsedDuplicate) bool { return s.services[u.Service] }),
-		Claims:         only(n.Claims, func(r state.Claim) bool { return s.services[r.Service] }),
-		Paths:          only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
-		MachinePaths:   only(n.MachinePaths, func(p state.MachinePath) bool { return s.paths[p.Path] }),
-		Discards:       s.ownDiscards(n),
-		BindSources:    onlyKeys(n.BindSources, s.paths),
+		Volumes:      only(n.Volumes, func(v state.Volume) bool { return s.volumes[v.Name] }),
+		Claims:       only(n.Claims, func(r state.Claim) bool { return s.services[r.Service] }),
+		Paths:        only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
+		MachinePaths: only(n.MachinePaths, func(p state.MachinePath) bool { return s.paths[p.Path] }),
+		Discards:     s.ownDiscards(n),
+		BindSources:  onlyKeys(n.BindSources, s.paths),
 	}
 	if len(n.PortErrors)+len(n.PortsElsewhere) == 0 {
 		return out
