@@ -56,8 +56,8 @@ func (s *scheduler) placeEach(r *revisionInfo, tasks []queued, place func(*revis
 // followOwn places a task by its volume sets and paths, or lets it wait for them. It returns false if none of them ties
 // the task to a node.
 func (s *scheduler) followOwn(r *revisionInfo, t *taskInfo) bool {
-	return slices.ContainsFunc(s.b.data.Ties(r.data, t.Task), func(tie locality.Tie) bool {
-		return !tie.Named && s.follow(tie, r, t, nil)
+	return slices.ContainsFunc(s.b.data.OwnTies(r.data, t.Task), func(tie locality.Tie) bool {
+		return s.follow(tie, r, t, nil)
 	})
 }
 

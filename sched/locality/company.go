@@ -19,7 +19,7 @@ func (m *Map) companyTie(r *Spec, t *state.Task) Tie {
 
 	sharers := m.Sharers(r)
 	for _, member := range append([]Sharer{{r, r.volumes[max(first, 0)]}}, sharers...) {
-		if tie := m.memberTie(t, member); tie.Exists() {
+		if tie := m.memberTie(r, t, member); tie.Exists() {
 			return tie
 		}
 	}
@@ -35,7 +35,7 @@ func (m *Map) companyTie(r *Spec, t *state.Task) Tie {
 }
 
 // memberTie ties t to the node where another task of a service runs, or for which one is waiting.
-func (m *Map) memberTie(t *state.Task, member Sharer) Tie {
+func (m *Map) memberTie(r *Spec, t *state.Task, member Sharer) Tie {
 	for _, other := range m.tasks.Live(member.Spec.ServiceID) {
 		makesWay := other.NodeID != "" && replaces(t, other)
 		if other.ID == t.ID || m.spec(other) == nil || makesWay {
@@ -43,7 +43,7 @@ func (m *Map) memberTie(t *state.Task, member Sharer) Tie {
 		}
 
 		var all []Location
-		for _, at := range m.boundFor(other) {
+		for _, at := range m.boundFor(other, r) {
 			all = append(all, Location{at.Node, member.Volume, other.ServiceName})
 		}
 		if len(all) > 0 {
@@ -53,8 +53,9 @@ func (m *Map) memberTie(t *state.Task, member Sharer) Tie {
 	return Tie{}
 }
 
-// boundFor returns the node where a task goes on running, or those where its own data requires it to start.
-func (m *Map) boundFor(t *state.Task) []Location {
+// boundFor returns the node where a task goes on running, or those where its own data requires it to start. The
+// caller has found that nothing ties the volumes which all tasks of the revision free have in common.
+func (m *Map) boundFor(t *state.Task, free *Spec) []Location {
 	r := m.spec(t)
 	if set, _ := m.SetOf(r, t, nil); set != nil {
 		if n := m.nodes[destination(set)]; n != nil {
@@ -65,8 +66,11 @@ func (m *Map) boundFor(t *state.Task) []Location {
 		return []Location{{Node: n}}
 	}
 
-	if tie := m.volumesTie(r, t); tie.Exists() {
-		return tie.Locations
+	isOwn := func(source string) bool { return !m.usesOne(r, source) }
+	if r != free || slices.ContainsFunc(r.volumes, isOwn) {
+		if tie := m.volumesTie(r, t); tie.Exists() {
+			return tie.Locations
+		}
 	}
 	if at := m.pathTie(r, t); !at.loose {
 		return m.tie(at, m.services[t.ServiceID]).Locations

@@ -42,30 +42,48 @@ func (m *Map) MayTie(r *Spec) bool {
 // Ties returns what ties a task without a node, the strongest first. A later tie counts only if those before it are
 // loose, or their wait is over. A task that was created for one node can only be tied by a volume set.
 func (m *Map) Ties(r *Spec, t *state.Task) []Tie {
-	if tie := m.restoreTie(r, t); tie.Exists() {
-		return []Tie{m.besideRestored(r, t, tie)}
+	ties, isFinal := m.ownTies(r, t)
+	if isFinal {
+		return ties
 	}
-	if hold := m.awaitsUnnamed(t); hold.Exists() {
-		return append([]Tie{hold}, m.dataTies(r, t)...)
+
+	if named := m.NamedTie(r, t); named.Exists() {
+		ties = append(ties, named)
 	}
-	return m.dataTies(r, t)
+	return ties
 }
 
-func (m *Map) dataTies(r *Spec, t *state.Task) []Tie {
-	if tie := m.setTie(r, t); tie.Exists() {
-		return []Tie{m.besideSet(r, t, tie)}
+// OwnTies is Ties without the NamedTie, which costs more because it depends on the task's sharers.
+func (m *Map) OwnTies(r *Spec, t *state.Task) []Tie {
+	ties, _ := m.ownTies(r, t)
+	return ties
+}
+
+// ownTies returns the ties of a task's volume sets and paths. isFinal is set if its NamedTie does not count.
+func (m *Map) ownTies(r *Spec, t *state.Task) (ties []Tie, isFinal bool) {
+	if tie := m.restoreTie(r, t); tie.Exists() {
+		return []Tie{m.besideRestored(r, t, tie)}, true
 	}
+	if hold := m.awaitsUnnamed(t); hold.Exists() {
+		ties = append(ties, hold)
+	}
+	if tie := m.setTie(r, t); tie.Exists() {
+		return append(ties, m.besideSet(r, t, tie)), true
+	}
+
 	s := m.services[t.ServiceID]
 	if t.NodeID != "" || s == nil {
-		return nil
+		return ties, true
 	}
-	named := m.NamedTie(r, t)
-	own := m.tie(m.besideVolumes(r, m.pathTie(r, t), named), s)
+
+	own := m.tie(m.besideVolumes(r, t, m.pathTie(r, t)), s)
 	if t.Files { // the replica would not find what is copied to another node
 		own.Loose, own.Wait, own.Remedy = false, 0, ""
 	}
-	ties := []Tie{own, named}
-	return slices.DeleteFunc(ties, func(tie Tie) bool { return !tie.Exists() })
+	if own.Exists() {
+		ties = append(ties, own)
+	}
+	return ties, false
 }
 
 // NamedTie returns the tie of a task's named volumes, whether or not they are in a set. It is empty if there is none.
@@ -128,10 +146,12 @@ func (m *Map) pathTie(r *Spec, t *state.Task) pathTie {
 
 // besideVolumes adjusts the tie of a task's path to the tie of its named volumes. Named volumes take precedence, except
 // that the task waits if they are on another node than a path that it needs.
-func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
+func (m *Map) besideVolumes(r *Spec, t *state.Task, at pathTie) pathTie {
 	if at.node == nil || !m.FollowsVolumes(r) {
 		return at
 	}
+
+	named := m.NamedTie(r, t)
 	if named.Loose || !named.Exists() {
 		if at.loose && (m.Shares(r) || len(m.Sharers(r)) > 0) {
 			return pathTie{}
