@@ -11,7 +11,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/state/caches"
-	"github.com/meshswarm/meshswarm/state/dbimage"
 )
 
 // This file says how long a task waits for the data that DataOf finds in unnamed volumes and directories. Placement,
@@ -46,17 +45,6 @@ func WaitForUnnamed(spec *swarm.ServiceSpec) (wait time.Duration, limited bool) 
 
 // KindFor returns the kind of data that a service has in the unnamed volume p, or "" if it has none there.
 func (p DataPath) KindFor(spec *swarm.ServiceSpec) DataKind { return unnamedKind(spec, p) }
-
-// IsUnreported reports whether a database has probably written to the kept volume p, and its node n went down before
-// it could say so. Only a new volume is in doubt: one that stays empty belongs to a server with its files elsewhere.
-func (p DataPath) IsUnreported(spec *swarm.ServiceSpec, n *Node) bool {
-	if !p.Provisional || !p.KeptFor(spec) || n.Status.State != swarm.NodeStateDown {
-		return false
-	}
-
-	wasNew := n.Down.Before(time.Unix(p.Created, 0).Add(firstLook))
-	return wasNew && dbimage.KeepsFilesAt(spec.TaskTemplate.ContainerSpec.Image, p.Path)
-}
 
 // AwaitsFirstLook reports whether p is a kept volume of a service that is so new that its node may not have reported
 // the first files there yet. A cache does not count.
