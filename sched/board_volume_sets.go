@@ -50,6 +50,9 @@ func (b *board) takeSets(v state.View, changes []state.Change) {
 	}
 }
 
+// volumeSets returns the sets of the board's present view.
+func (b *board) volumeSets() []*state.VolumeSet { return b.view.VolumeSets() }
+
 // sameForTasks reports whether two versions of a set let the same tasks run on the same nodes.
 func sameForTasks(a, b *state.VolumeSet) bool {
 	sameState := a.Open() == b.Open() && a.Behind() == b.Behind() && (a.Change == nil) == (b.Change == nil)

@@ -226,9 +226,6 @@ func (r *bindRule) remedy(path string) string {
 	return "create it, or correct the mount"
 }
 
-// volumeSets returns the sets of the board's present view.
-func (b *board) volumeSets() []*state.VolumeSet { return b.view.VolumeSets() }
-
 // sourcesElsewhere returns the paths that a revision needs, and that a node is known to lack while another node has
 // them.
 func (i *revisionInfo) sourcesElsewhere(n *state.Node) (paths []string) {
