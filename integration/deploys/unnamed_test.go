@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -73,9 +74,10 @@ func TestUnnamedVolumesOfProject(t *testing.T) {
 	expect(t, l, "", show, 0, "picture,v2,plain,v1,v2,")
 
 	write("image/style", "fancy,")
-	t.Log(expect(t, l, "", deploy+" shop", 1, "new files in /app/assets", "--renew-anon-volumes"))
+	expect(t, l, "", deploy+" shop", 1, "new files in /app/assets", "--renew-anon-volumes")
 	expect(t, l, "", show, 0, "picture,v2,plain,v1,v2,")
 
+	lab.ExpectProblem(t, health.CodeFilesLeft, "shop_web") // the old volumes stay
 	expect(t, l, "", deploy+" --renew-anon-volumes shop", 0)
 	expect(t, l, "", "exec shop_web cat /app/assets/style /db/schema", 0, "fancy,v2,")
 }
