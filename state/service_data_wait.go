@@ -46,6 +46,15 @@ func WaitForUnnamed(spec *swarm.ServiceSpec) (wait time.Duration, limited bool) 
 // KindFor returns the kind of data that a service has in the unnamed volume p, or "" if it has none there.
 func (p DataPath) KindFor(spec *swarm.ServiceSpec) DataKind { return unnamedKind(spec, p) }
 
+// IsUnreported reports whether the kept volume p may have files that its node n could not report, because it went down
+// so soon after a task began to use it.
+func (p DataPath) IsUnreported(spec *swarm.ServiceSpec, n *Node) bool {
+	isDown := n.Status.State == swarm.NodeStateDown
+	wasNew := n.Down.Before(time.Unix(p.Created, 0).Add(firstLook))
+	mayBeData := p.Provisional && p.KeptFor(spec) && !caches.IsTempDir(p.Path)
+	return isDown && wasNew && mayBeData
+}
+
 // AwaitsFirstLook reports whether p is a kept volume of a service that is so new that its node may not have reported
 // the first files there yet. A cache does not count.
 func (p DataPath) AwaitsFirstLook(spec *swarm.ServiceSpec, now time.Time) bool {

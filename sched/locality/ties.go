@@ -225,7 +225,7 @@ func (m *Map) HasDataOn(n *state.Node, r *Spec, t *state.Task) bool {
 		return false
 	}
 	p, found := m.pathOn(n, r, t)
-	hasFiles := found && m.holdsBack(t, p)
+	hasFiles := found && m.holdsBack(n, t, p)
 	return hasFiles || m.VolumeOn(n, r, t) != nil
 }
 

@@ -12,15 +12,17 @@ import (
 
 // tieTo returns the tie of a task to a node's path. It is loose unless the task would miss files from there.
 func (m *Map) tieTo(n *state.Node, t *state.Task, p state.DataPath) pathTie {
-	return pathTie{node: n, path: p, loose: !m.holdsBack(t, p)}
+	return pathTie{node: n, path: p, loose: !m.holdsBack(n, t, p)}
 }
 
-// holdsBack reports whether a directory or kept volume has data for which a task waits.
-func (m *Map) holdsBack(t *state.Task, p state.DataPath) bool {
+// holdsBack reports whether a node's directory or kept volume has data for which a task waits.
+func (m *Map) holdsBack(n *state.Node, t *state.Task, p state.DataPath) bool {
 	if p.Kind == state.PathDirectory {
 		return !p.Unused
 	}
-	return p.KindFor(&m.services[t.ServiceID].Spec) == state.DataUnnamed
+
+	spec := &m.services[t.ServiceID].Spec
+	return p.KindFor(spec) == state.DataUnnamed || p.IsUnreported(spec, n)
 }
 
 // lostKept returns the tie of a task whose kept volume was on a removed node. It is zero if there is no such volume, or

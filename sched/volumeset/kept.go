@@ -135,9 +135,13 @@ func (p *Planner) lackedBy(s *state.VolumeSet, service *state.Service, holder *s
 		}
 	}
 
+	_, mayStartEmpty := state.WaitForUnnamed(&service.Spec)
 	for _, path := range holder.Paths {
 		if path.HidesVolume(&service.Spec) {
 			return whyHidden(path)
+		}
+		if !mayStartEmpty && path.IsUnreported(&service.Spec, holder) {
+			return reason.Sprintf("may just have begun to write to %s, which is in no copy yet", path.Path)
 		}
 	}
 	return reason.Message{}
