@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/integration/internal/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -178,6 +179,7 @@ func (l pathsLab) wantWaiting(t *testing.T) {
 func (l pathsLab) loseDisks(t *testing.T) {
 	l.commit(t, "1st")
 	l.cutPower(t, 2)
+	lab.ExpectProblem(t, health.CodeTaskFailed) // the node finds its containers killed
 	l.mountEmptyDisks(t)
 	l.Control(t, "start", "node2")
 	l.NodesAre(t, 1, "node2 Ready ")

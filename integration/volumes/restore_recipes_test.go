@@ -10,8 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
-// replicatedShop takes the image and the target of its volume. The database stays away from the manager, which gets
-// the volumes of `volume restore --as`.
+// replicatedShop takes the image and the target of its volume.
 const replicatedShop = `
 services:
   db:
@@ -20,9 +19,15 @@ services:
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 200ms, start_period: 2m}
     volumes: ["pgdata:%s"]
     x-copies: 1
-    deploy: {placement: {constraints: [node.role == worker]}, update_config: {monitor: 100ms}}
+    deploy: {update_config: {monitor: 100ms}}
 volumes:
   pgdata:
+`
+
+// asOfficial ends officialPostgres. A server that is started without options has its socket at the usual path.
+const asOfficial = `COPY --chmod=644 password /password
+RUN ["busybox", "mkdir", "-p", "-m", "1777", "/var/run/postgresql"]
+ENV PGHOST=/var/run/postgresql
 `
 
 // postgresLayouts are those of the official images.
@@ -39,26 +44,32 @@ type restoredShop struct {
 
 // TestRestoreRecipes runs the guide's restores to a point in time, with each layout of PostgreSQL's files.
 //
-//test:tags own-engine postgres
+//test:tags own-engine
 func TestRestoreRecipes(t *testing.T) {
 	skiptest.NotInCI(t)
+
+	builder := images.Builder{Dir: "bin/images", Out: t.Output()}
+	if _, err := builder.File(images.Mail); err != nil { // only this one has pg_ctl
+		skiptest.Lacks(t, "%v", err)
+	}
+
 	l := postgresLab{&manual{Lab: lab.NewOn(t, "", 2, 1)}}
-	l.LoadArchive(t, lab.EngineHost(t), images.Postgres)
+	if err := builder.Ensure(t.Context(), lab.Connect(t, l.Socket(1)), images.Mail); err != nil {
+		t.Fatal(err)
+	}
 
 	for _, layout := range postgresLayouts {
 		t.Run(layout.image, func(t *testing.T) {
-			server := images.Postgres
-			if *newestPostgres && layout.target != pgdata {
-				server = images.NewestPostgres
-				l.LoadArchive(t, lab.EngineHost(t), server)
-			}
 			l.write(t, map[string]string{
-				"image/entrypoint": officialEntrypoint, "image/password": "example",
-				"image/Dockerfile": fmt.Sprintf(officialPostgres, server, layout.data, layout.target) +
-					"COPY --chmod=644 password /password\n",
+				"image/entrypoint": strings.Replace(officialEntrypoint, " -k /tmp", "", 1),
+				"image/password":   "example",
+				"image/Dockerfile": fmt.Sprintf(officialPostgres, images.Mail, layout.data, layout.target) + asOfficial,
 			})
 			l.RunCommands(t, 1, "meshswarm build -t "+layout.image+" image")
+
+			l.only(t, 2) // not the manager, which gets the volumes of `volume restore --as`
 			l.deploy(t, "--wait "+layout.stack, fmt.Sprintf(replicatedShop, layout.image, layout.target))
+			l.only(t, 1, 2)
 
 			s := restoredShop{l, layout.stack}
 			s.sql(t, "create table orders as select generate_series(1, 2000) n; create table visits (n int)")
