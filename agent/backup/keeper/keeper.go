@@ -181,7 +181,8 @@ func fingerprint(v state.View) (sum [sha256.Size]byte) {
 		add(n.ID, n.Spec, n.Role, n.Description.Hostname, n.ControlAddr, n.Volumes)
 	}
 	for _, s := range v.Services() {
-		add(s.ID, s.Version, s.SpecVersion, s.PendingDelete)
+		staysStopped := s.StackState() == state.StackStopped // a sleeping stack wakes up by itself
+		add(s.ID, s.Version, s.SpecVersion, s.PendingDelete, staysStopped)
 	}
 	for _, s := range v.VolumeSets() {
 		add(s.ID, s.Volumes, s.Holder, s.Epoch, s.Keepers, s.OffSiteSecret, s.Dropped, s.StoreLosses)

@@ -43,6 +43,17 @@ func TestWhenBackupsAreMade(t *testing.T) {
 			put(s)
 		}
 	}
+	service := func(change func(*state.Service)) func() {
+		return func() {
+			s := l.store.View().Service("web").Clone()
+			change(s)
+			put(s)
+		}
+	}
+	fallAsleep := func(s *state.Service) {
+		s.Stopped, s.Starting = now, false
+		s.Sleep.Phase = state.SleepAsleep
+	}
 	file := []byte("key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\ndirectory=" + t.TempDir())
 	put(&state.VolumeSet{ID: "set", Epoch: 1})
 	for _, step := range []struct {
@@ -62,6 +73,10 @@ func TestWhenBackupsAreMade(t *testing.T) {
 			d.Outcome = state.DeploySucceeded
 			put(d)
 		}, true, nil},
+		{"a new service", func() { put(&state.Service{ID: "web"}) }, true, nil},
+		{"its stack is stopped", service(func(s *state.Service) { s.Stop(now) }), true, nil},
+		{"it is started", service(func(s *state.Service) { s.Start(now, "") }), true, nil},
+		{"it falls asleep", service(fallAsleep), false, nil},
 		{"a day passes", func() { now = now.Add(idleEvery) }, true, nil},
 		{"it is a drill", func() {
 			c := l.store.View().Cluster().Clone()
