@@ -109,18 +109,29 @@ func (u *Usage) LostWith(n *Node, now time.Time) []LostVolume {
 			add(Volume{Name: p.Path}, s.Spec.Name, p.Slot)
 		}
 
-		for _, r := range u.Replicas(s) {
-			for _, p := range r.Needed() {
-				set := u.view.VolumeSetOf(p.Volume)
-				hasLeft := set != nil && set.Holder != n.ID
-				if x := n.Volume(p.Volume); x != nil && r.Node == n && !hasLeft {
-					add(*x, s.Spec.Name, r.Slot)
-				}
+		for _, p := range n.Paths {
+			if x := n.Volume(p.Volume); x != nil && u.wouldMiss(s, n, p) {
+				add(*x, s.Spec.Name, p.Slot)
 			}
 		}
 	}
 
 	return lost[max(0, len(lost)-MaxVolumes):]
+}
+
+// wouldMiss reports whether a node's path is a kept volume that a service needs, and has not replaced on another node.
+// It needs no claim: a slot has none on a node that has joined again since its last task.
+func (u *Usage) wouldMiss(s *Service, n *Node, p DataPath) bool {
+	if !p.KeptFor(&s.Spec) || !slices.Contains(u.ReplicaOn(s, p.Slot, n).Needed(), p) {
+		return false
+	}
+	if set := u.view.VolumeSetOf(p.Volume); set != nil {
+		return set.Holder == n.ID
+	}
+
+	claim := Claim{Service: p.Service, Slot: p.Slot, Kind: PathKept, Name: p.Path}
+	isSame := func(c NodeClaim) bool { return c.Claim == claim }
+	return slices.Contains(n.Claims, claim) || !slices.ContainsFunc(u.SlotClaims(p.Service, p.Slot), isSame)
 }
 
 // LocalVolumes returns the volumes of a spec whose data is on the node's own disk, with the spec's names: named volumes

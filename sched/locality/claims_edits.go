@@ -220,14 +220,17 @@ func (e claimEdits) settleNode(id string) {
 	}
 }
 
-// movedTo returns the node that has taken over the named volume of a claim, or nil.
+// movedTo returns the node that has taken over the volume of a claim, or nil. After a renewal, a claim on kept volumes
+// follows the newest.
 func (m *Map) movedTo(c state.NodeClaim) *state.Node {
-	if c.Kind != "" || len(m.sets) == 0 || m.inventory.Find(c.Node.ID, c.Name).State != state.HoldingFormer {
+	claimed := m.inventory.Claimed(c)
+	if len(claimed) == 0 {
 		return nil
 	}
 
-	set := m.view.VolumeSetOf(c.Name)
-	if set == nil || set.Holder == c.Node.ID {
+	h := slices.MaxFunc(claimed, byCreation)
+	set := m.view.VolumeSetOf(h.Name)
+	if h.State != state.HoldingFormer || set == nil || set.Holder == c.Node.ID {
 		return nil
 	}
 	return m.nodes[set.Holder]
@@ -248,7 +251,11 @@ func (m *Map) lasts(c state.NodeClaim) bool {
 		s := m.serviceNamed(c.Service)
 		return s != nil && isMounted(s, c)
 	}
-	return false
+
+	isOfSlot := func(name string) bool { return state.IsKeptBy(name, c.Service, c.Slot) }
+	return slices.ContainsFunc(m.sets, func(set *state.VolumeSet) bool {
+		return set.Holder == c.Node.ID && slices.ContainsFunc(set.Volumes, isOfSlot)
+	})
 }
 
 // serviceNamed returns the service with a name, or nil if it has been removed.
