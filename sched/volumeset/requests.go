@@ -160,10 +160,7 @@ func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, 
 	}
 	targets := []*state.Node{to}
 	if to == nil {
-		targets = slices.Concat(keepers, p.candidates(s))
-		if ready(holder) && !hasAll(holder, s.Volumes) {
-			targets = slices.Insert(targets, 0, holder) // it has lost only the volumes
-		}
+		targets = p.restoreTargets(s, keepers)
 	}
 	isSilent := holder != nil && !holder.Answers()
 	var why []reason.Message
@@ -192,6 +189,20 @@ func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, 
 	}
 	return state.Op{}, fmt.Errorf("no node can take volume %s: %s%s", s.Name(),
 		reasons(why, "the swarm has no other node"), advice)
+}
+
+// restoreTargets returns the nodes on which a set may be restored, the best first. A holder that has lost only the
+// volumes comes first, and is the only one if their tasks have other data there.
+func (p *Planner) restoreTargets(s *state.VolumeSet, keepers []*state.Node) []*state.Node {
+	holder, others := p.View.Node(s.Holder), slices.Concat(keepers, p.candidates(s))
+
+	switch {
+	case !ready(holder) || hasAll(holder, s.Volumes):
+		return others
+	case !p.leftBehind(s).Empty():
+		return []*state.Node{holder}
+	}
+	return slices.Insert(others, 0, holder)
 }
 
 // lostWithSwarm reports whether a set's holder and keepers are known only from the backup that this swarm was restored
