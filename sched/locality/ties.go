@@ -109,9 +109,16 @@ func (m *Map) NamedTie(r *Spec, t *state.Task) Tie {
 
 // constraintRemedy says what to do if a task's constraints exclude all nodes with its data, so that waiting is futile.
 func (m *Map) constraintRemedy(r *Spec, locations []Location) string {
-	switch at := locations[0]; {
-	case slices.ContainsFunc(locations, func(at Location) bool { return r.Allows(at.Node) }):
+	if len(allowed(r, locations)) > 0 {
 		return ""
+	}
+
+	at := locations[0]
+	switch others := allowed(r, m.duplicates(at.Volume)); {
+	case len(locations) == 1 && at.With == "" && len(others) > 0: // a volume with duplicates cannot move
+		return fmt.Sprintf("; change the constraints, or use the duplicate on %s: save this one with `meshswarm "+
+			"volume export --node %s %s`, and remove it with `meshswarm volume rm --force --node %[2]s %[3]s`",
+			nodeNames(others), at.Node.Name(), at.Volume)
 	case len(locations) == 1 && (at.With == "" || m.Shares(r)):
 		return "; change the constraints, or move the data with `meshswarm volume move " + at.Volume + " --to NODE`"
 	default:
