@@ -221,7 +221,7 @@ func (m *Map) ofSibling(r *Spec, at Location) bool {
 func (m *Map) chooseOwn(t *state.Task, sources []string) []Location {
 	for _, c := range m.inventory.SlotClaims(t.ServiceName, t.Slot) {
 		for _, source := range sources {
-			if name := m.VolumeName(source, c.Node, t); m.hasData(c.Node, name) {
+			if name := m.volumeName(source, c.Node, t); m.hasData(c.Node, name) {
 				return []Location{{Node: c.Node, Volume: name}}
 			}
 		}
@@ -263,7 +263,7 @@ func (m *Map) createdForSlot(t *state.Task, sources []string) []state.Holding {
 // mounted returns those of some holdings that are written volumes, and that a task would mount for one of its sources.
 func (m *Map) mounted(t *state.Task, sources []string, all []state.Holding) []state.Holding {
 	return slices.DeleteFunc(all, func(h state.Holding) bool {
-		isSource := func(source string) bool { return m.VolumeName(source, h.Node, t) == h.Name }
+		isSource := func(source string) bool { return m.volumeName(source, h.Node, t) == h.Name }
 		return !h.IsWritten() || h.Kind == state.PathDirectory || !slices.ContainsFunc(sources, isSource)
 	})
 }

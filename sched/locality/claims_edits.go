@@ -166,7 +166,7 @@ func (m *Map) rivalClaims(t *state.Task) (all []state.NodeClaim) {
 // replacesClaim reports whether a task has a mount in place of what one of its rivalClaims refers to.
 func (m *Map) replacesClaim(t *state.Task, c state.NodeClaim) bool {
 	r := m.spec(t)
-	isSource := func(source string) bool { return m.VolumeName(source, c.Node, t) == c.Name }
+	isSource := func(source string) bool { return m.volumeName(source, c.Node, t) == c.Name }
 
 	switch {
 	case c.Kind == state.PathKept:

@@ -184,8 +184,8 @@ func (m *Map) lastDiskUser(t *state.Task) *state.Task {
 	return nil
 }
 
-// VolumeName returns the name that a volume would have if the task ran on a node.
-func (m *Map) VolumeName(name string, n *state.Node, t *state.Task) string {
+// volumeName returns the name that a volume would have if the task ran on a node.
+func (m *Map) volumeName(name string, n *state.Node, t *state.Task) string {
 	if !isTemplate(name) {
 		return name
 	}

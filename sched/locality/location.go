@@ -64,7 +64,7 @@ func (m *Map) VolumeOn(n *state.Node, r *Spec, t *state.Task) *state.Volume {
 	}
 
 	for _, source := range r.volumes {
-		if h := m.inventory.Find(n.ID, m.VolumeName(source, n, t)); h.IsWritten() {
+		if h := m.inventory.Find(n.ID, m.volumeName(source, n, t)); h.IsWritten() {
 			return h.Volume
 		}
 	}

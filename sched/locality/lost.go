@@ -17,7 +17,7 @@ func (m *Map) lost(r *Spec, t *state.Task, source string) *state.LostVolume {
 
 	for _, h := range m.inventory.Lost() {
 		isOwn := h.Service == t.ServiceName && h.Slot == t.Slot
-		if (!isOwn && !missesAny) || h.Name != m.VolumeName(source, anyNode, t) {
+		if (!isOwn && !missesAny) || h.Name != m.volumeName(source, anyNode, t) {
 			continue
 		}
 
@@ -134,6 +134,6 @@ func (m *Map) hasRunWith(t *state.Task, path string) bool {
 // binds reports whether a task of a revision mounts a path of the machine.
 func (m *Map) binds(r *Spec, t *state.Task, path string) bool {
 	return slices.ContainsFunc(r.binds, func(bind mount.Mount) bool {
-		return m.VolumeName(bind.Source, anyNode, t) == path
+		return m.volumeName(bind.Source, anyNode, t) == path
 	})
 }

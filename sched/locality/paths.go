@@ -60,7 +60,7 @@ func (m *Map) usesPath(n *state.Node, r *Spec, t *state.Task, p state.DataPath) 
 	if p.Kind != state.PathDirectory {
 		return p.KeptFor(&s.Spec) && p.Slot == t.Slot && t.GetsKept()
 	}
-	mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, n, t) == p.Path }
+	mounts := func(bind mount.Mount) bool { return m.volumeName(bind.Source, n, t) == p.Path }
 	return state.TiedByDirectories(s) && slices.ContainsFunc(r.binds, mounts)
 }
 
@@ -132,7 +132,7 @@ func (m *Map) newestPath(r *Spec, t *state.Task, all []state.Holding) pathTie {
 // allowedDirectories returns the directories at the sources of a task's bind mounts, on the nodes where it may run.
 func (m *Map) allowedDirectories(r *Spec, t *state.Task) (all []state.Holding) {
 	for _, bind := range r.binds {
-		all = append(all, m.inventory.Named(m.VolumeName(bind.Source, anyNode, t))...)
+		all = append(all, m.inventory.Named(m.volumeName(bind.Source, anyNode, t))...)
 	}
 	return slices.DeleteFunc(all, func(h state.Holding) bool { return !r.Allows(h.Node) })
 }

@@ -13,7 +13,7 @@ import (
 func (m *Map) Volumes(r *Spec, t *state.Task) (names []string) {
 	n := cmp.Or(m.nodes[t.NodeID], &state.Node{})
 	for _, name := range r.volumes {
-		names = append(names, m.VolumeName(name, n, t))
+		names = append(names, m.volumeName(name, n, t))
 	}
 	if s := m.services[t.ServiceID]; s != nil && state.KeepsUnnamed(s.Spec.Labels) {
 		for _, set := range m.sets {

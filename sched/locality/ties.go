@@ -246,7 +246,7 @@ func (m *Map) Stays(n *state.Node, r *Spec, t *state.Task) bool {
 // Unreported reports whether a task follows named volumes, none of which its node has reported yet. n may be nil.
 func (m *Map) Unreported(n *state.Node, r *Spec, t *state.Task) bool {
 	return m.FollowsVolumes(r) && !slices.ContainsFunc(r.volumes, func(name string) bool {
-		return n != nil && m.inventory.Find(n.ID, m.VolumeName(name, n, t)).Exists()
+		return n != nil && m.inventory.Find(n.ID, m.volumeName(name, n, t)).Exists()
 	})
 }
 

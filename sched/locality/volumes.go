@@ -133,7 +133,7 @@ func (m *Map) claimed(t *state.Task, source string, slots ...int) []Location {
 
 func (m *Map) claimedIn(t *state.Task, source string, claims []state.NodeClaim) (all []Location) {
 	for _, c := range claims {
-		if c.Kind != "" || onNode(all, c.Node) || c.Name != m.VolumeName(source, c.Node, t) {
+		if c.Kind != "" || onNode(all, c.Node) || c.Name != m.volumeName(source, c.Node, t) {
 			continue
 		}
 		if m.hasData(c.Node, c.Name) {
