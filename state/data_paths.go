@@ -128,8 +128,8 @@ func UnnamedPaths(c *swarm.ContainerSpec, declared map[string]struct{}) (paths [
 		}
 	}
 	for _, m := range c.Mounts {
-		isUnnamed := m.Type == mount.TypeVolume && m.Source == ""
-		if isUnnamed && !m.ReadOnly && m.VolumeOptions == nil {
+		hasOptions := m.VolumeOptions != nil && !isBelowOmitted(m)
+		if isUnnamed(m) && !m.ReadOnly && !hasOptions {
 			paths = append(paths, path.Clean(m.Target))
 		}
 	}
@@ -137,12 +137,23 @@ func UnnamedPaths(c *swarm.ContainerSpec, declared map[string]struct{}) (paths [
 	return slices.Compact(paths)
 }
 
-// IsBelowProject reports whether a path in a container is inside a directory of the project or of the node. An unnamed
-// volume there shields the image's files from that mount.
+func isUnnamed(m mount.Mount) bool { return m.Type == mount.TypeVolume && m.Source == "" }
+
+// isBelowOmitted reports whether a mount is an unnamed volume below a project's mount with `x-mount: omit`. `deploy`
+// marks those with empty options.
+func isBelowOmitted(m mount.Mount) bool {
+	return isUnnamed(m) && m.VolumeOptions != nil && SameJSON(m.VolumeOptions, mount.VolumeOptions{})
+}
+
+// IsBelowProject reports whether a path in a container is inside a directory of the project or of the node, even one
+// that `deploy` has omitted. An unnamed volume there may be meant to show the image's files.
 func IsBelowProject(c *swarm.ContainerSpec, at string) bool {
 	contains := func(dir string) bool { return strings.HasPrefix(at, path.Clean(dir)+"/") }
 	for _, m := range c.Mounts {
 		if (m.Type == mount.TypeBind || ProjectPath(m) != "") && contains(m.Target) {
+			return true
+		}
+		if isBelowOmitted(m) && path.Clean(m.Target) == at {
 			return true
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/docker/docker/api/types/mount"
+
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/workertest"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
@@ -78,6 +80,25 @@ func TestUploadsInProjectAreAdopted(t *testing.T) {
 
 	next.do("expect", "/srv/storage/upload", "picture")
 	next.do("expect", "/srv/storage/.gitignore", "*")
+}
+
+func TestUploadsBelowOmittedMountAreAdopted(t *testing.T) {
+	skiptest.NotInCI(t)
+	s := newStage(t, keepsAll())
+	omitted := func(at *state.AssignedTask) {
+		s.image("1", "/srv/storage")(at)
+		at.Spec.ContainerSpec.User = "" // the image's files belong to root
+		at.Spec.ContainerSpec.Mounts = []mount.Mount{
+			{Type: mount.TypeVolume, Target: "/srv/storage", VolumeOptions: &mount.VolumeOptions{}},
+		}
+	}
+	old := s.startUnkept(omitted, "/srv/storage/upload", "kept /srv/storage unused=false")
+
+	next := s.prepare(omitted, "run")
+	old.stop()
+	s.must(errors.Join(old.Remove(t.Context()), next.Start(t.Context())))
+
+	next.do("expect", "/srv/storage/upload", "picture")
 }
 
 func TestBuildCacheFollowsTheImage(t *testing.T) {

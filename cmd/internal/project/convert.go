@@ -140,7 +140,7 @@ func (a *adapter) removeMount(b compose.Bind) {
 	c.Mounts = slices.DeleteFunc(c.Mounts, func(m mount.Mount) bool { return m.Target == b.Target })
 }
 
-// omit drops a mount. The unnamed volumes below it only shielded the image's files, so they are not kept.
+// omit drops a mount. It marks the unnamed volumes below it with empty options, for state.IsBelowProject.
 func (a *adapter) omit(b compose.Bind) {
 	a.removeMount(b)
 	mounts := a.container(b).Mounts
