@@ -162,6 +162,23 @@ func IsBelowProject(c *swarm.ContainerSpec, at string) bool {
 	})
 }
 
+// BoundPath returns the path of the machine that a bind mount or a volume with `o: bind` shows, or "".
+func BoundPath(m mount.Mount) string {
+	if m.Type == mount.TypeBind {
+		return m.Source
+	}
+	if m.VolumeOptions == nil || m.VolumeOptions.DriverConfig == nil {
+		return ""
+	}
+
+	options := m.VolumeOptions.DriverConfig.Options
+	flags := strings.Split(options["o"], ",")
+	if !slices.Contains(flags, "bind") && !slices.Contains(flags, "rbind") {
+		return ""
+	}
+	return options["device"]
+}
+
 // Binds returns the bind mounts of a spec, with clean sources.
 func Binds(c *swarm.ContainerSpec) (binds []mount.Mount) {
 	if c == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/internal/textfile"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // Machine is the machine on which a command runs. The zero value is a node of the swarm.
@@ -30,14 +31,7 @@ type Machine struct {
 // that only macOS and Windows have. On those systems such a mount is an error. On Linux a node may have the same path,
 // so the result is at most a note.
 func (m Machine) CheckMount(of mount.Mount, dirs ...string) (note string, err error) {
-	source := of.Source
-	if of.Type != mount.TypeBind {
-		v := of.VolumeOptions
-		if v == nil || v.DriverConfig == nil || !strings.Contains(v.DriverConfig.Options["o"], "bind") {
-			return "", nil
-		}
-		source = v.DriverConfig.Options["device"]
-	}
+	source := state.BoundPath(of)
 	within := func(dirs ...string) bool {
 		return slices.ContainsFunc(dirs, func(dir string) bool {
 			return dir != "" && strings.HasPrefix(path.Clean(source)+"/", dir+"/")
