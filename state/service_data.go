@@ -106,8 +106,9 @@ func volumeKind(m mount.Mount) DataKind {
 var (
 	// kernelPath matches the root, and the paths of devices, processes and the time zone. They are never data.
 	kernelPath = lazyregexp.New(`^/((dev|proc|sys|run|var/run|tmp/\.X11-unix)(/.*)?|etc/(localtime|timezone))?$`)
-	// systemPath matches the directories that belong to the machine or to a user, and not to a service.
-	systemPath = lazyregexp.New(`^/(etc|home(/[^/]+)?|root|var/lib|(tmp|var/log)(/.*)?)$`)
+	// systemPath matches the directories that belong to the machine, its engine or a user, and not to a service.
+	systemPath = lazyregexp.New(
+		`^/(etc|home(/[^/]+)?|root|var/lib(/docker(/containers|/volumes)?)?|(tmp|var/log)(/.*)?)$`)
 )
 
 // bindKind returns the kind of a bind mount's data. A path that tasks can write to is data, unless it is the system's.

@@ -93,6 +93,8 @@ func TestSystemDirectoriesAreNoData(t *testing.T) {
 	for source, want := range map[string]bool{
 		"/etc": false, "/home": false, "/home/ada": false, "/root": false, "/var/lib": false, "/tmp": false,
 		"/tmp/x": false, "/var/log": false, "/var/log/app": false,
+		"/var/lib/docker": false, "/var/lib/docker/containers": false, "/var/lib/docker/volumes": false,
+		"/var/lib/docker/volumes/db/_data": true, "/var/lib/dockerapp": true,
 		"/etc/letsencrypt": true, "/home/ada/notes": true, "/root/db": true, "/var/lib/app": true, "/tmpdata": true,
 	} {
 		if got := isData(source, nil); got != want {
