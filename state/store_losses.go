@@ -26,6 +26,12 @@ func (s *VolumeSet) ConfirmedCopy(place string) VolumeCopy {
 	return c
 }
 
+// HasSpareSnapshots reports whether the set's snapshots on nodes may be deleted without asking: nobody has asked for
+// them, and the off-site store has its own.
+func (s *VolumeSet) HasSpareSnapshots() bool {
+	return s.BackupOnly && s.ConfirmedCopy(OffSite).Snapshot != ""
+}
+
 // IsNewStoreLoss reports whether a report is from a set's holder, and names a loss that the set does not count yet.
 func (v View) IsNewStoreLoss(node string, r VolumeSetReport) bool {
 	s := v.VolumeSet(r.Set)

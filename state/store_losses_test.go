@@ -78,6 +78,17 @@ func TestOnlyALaterUploadConfirmsACopy(t *testing.T) {
 	}
 }
 
+func TestSnapshotsOnNodesAreNeededAfterALoss(t *testing.T) {
+	s := &state.VolumeSet{BackupOnly: true, Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: "last"}}}
+
+	for losses, want := range map[uint64]bool{0: true, 1: false} {
+		s.StoreLosses = losses
+		if got := s.HasSpareSnapshots(); got != want {
+			t.Errorf("after %d losses, HasSpareSnapshots() = %t, want %t", losses, got, want)
+		}
+	}
+}
+
 func TestOnlyTheHolderReportsALoss(t *testing.T) {
 	store, _ := storeWithSets(t, state.Level)
 

@@ -87,6 +87,5 @@ func afterRemoval(v state.View, node, name string) []state.Op {
 
 // needsSnapshots reports whether a set's snapshots on nodes were asked for, or are its only ones.
 func needsSnapshots(s *state.VolumeSet) bool {
-	isBackedUp := s.BackupOnly && s.Copy(state.OffSite).Snapshot != ""
-	return s.HasSnapshots() && !isBackedUp
+	return s.HasSnapshots() && !s.HasSpareSnapshots()
 }

@@ -204,7 +204,7 @@ func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_ []string, why
 func (p *Planner) retireKeepers(s *state.VolumeSet, good []string) {
 	weak := func(id string) bool { return p.weak(s, id) }
 	with := slices.DeleteFunc(slices.Clone(good), func(id string) bool { return s.Copy(id).Snapshot == "" })
-	awaitsBackup := s.Policy.Copies == 0 && s.Copy(state.OffSite).Snapshot == ""
+	awaitsBackup := s.Policy.Copies == 0 && s.ConfirmedCopy(state.OffSite).Snapshot == ""
 	if len(with) < s.Policy.Copies || awaitsBackup {
 		return
 	}

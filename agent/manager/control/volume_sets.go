@@ -262,8 +262,8 @@ func (r request) giveUpVolume(name string, force bool) error {
 // snapshots that nodes have of it.
 func (r request) deletesSnapshots(node, name string) bool {
 	s := cmp.Or(r.view.VolumeSetOn(node, name), r.view.VolumeSetOf(name))
-	if s != nil && s.BackupOnly && s.Copy(state.OffSite).Snapshot != "" {
-		return false // nobody has asked for those on the node, and the off-site store keeps its own
+	if s != nil && s.HasSpareSnapshots() {
+		return false
 	}
 	if s == nil || !slices.ContainsFunc(s.Copies,
 		func(c state.VolumeCopy) bool { return c.Snapshot != "" && c.Node != state.OffSite }) {
