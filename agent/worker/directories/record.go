@@ -57,7 +57,7 @@ type Record struct {
 // that service for good.
 type entry struct {
 	state.DataPath
-	// Adopted is set if the path had files before a task mounted it.
+	// Adopted is set if a path outside the project had files before a task mounted it.
 	Adopted bool `json:"Adopted,omitempty"`
 	// ID and Above are those of Found, while the path has files. They stay if it vanishes.
 	ID    string   `json:"ID,omitempty"`
@@ -96,9 +96,14 @@ func New(cfg Config) *Record {
 // Note records the paths of a task whose templates are filled in. Call it before the engine creates the missing ones,
 // and for a task that the node finds running.
 func (r *Record) Note(t state.AssignedTask) error {
-	found := slices.Concat(r.written(t), r.toBeCreated(t))
+	created := r.toBeCreated(t)
+	found := slices.Concat(r.written(t), created)
 	if len(found) == 0 {
 		return nil
+	}
+
+	if err := r.noticeRemovals(created); err != nil {
+		return err
 	}
 
 	return r.edit(func(all []entry) []entry {
@@ -130,7 +135,7 @@ func (r *Record) written(t state.AssignedTask) (all []entry) {
 
 		e := newEntry(d.Path)
 		e.Service, e.Slot = t.Task.ServiceName, t.Task.Slot
-		e.Adopted = found.mayHaveFiles()
+		e.Adopted = found.mayHaveFiles() && d.Kind != state.DataProject
 		all = append(all, r.renewed(e, found))
 	}
 
@@ -153,6 +158,25 @@ func (r *Record) toBeCreated(t state.AssignedTask) (all []entry) {
 		}
 	}
 	return all
+}
+
+// noticeRemovals renews the entries at or below directories that are about to be created. Afterwards, a path that was
+// removed in place would seem to have been replaced.
+func (r *Record) noticeRemovals(created []entry) error {
+	all, err := r.read()
+	if err != nil {
+		return err
+	}
+
+	looks := map[string]Found{}
+	for _, e := range all {
+		if slices.ContainsFunc(created, func(dir entry) bool { return state.IsWithin(e.Path, dir.Path) }) {
+			looks[e.Path] = r.cfg.Look(e.Path)
+		}
+	}
+
+	r.renew(looks)
+	return nil
 }
 
 func newEntry(at string) entry {

@@ -115,10 +115,15 @@ func TestExistingPathIsReportedAfterTheUpgrade(t *testing.T) {
 
 	n.note(writer("/mnt/media"))
 	n.note(writer("/srv/new"))
-	n.wantPaths("beside nodes of the last release", "/srv/new")
+
+	n.machine["/srv/shop"] = Found{Content: Filled}
+	ofProject := writer("/srv/shop")
+	ofProject.ServiceLabels = map[string]string{state.LabelProjectBinds: `["/srv/shop"]`}
+	n.note(ofProject)
+	n.wantPaths("beside nodes of the last release", "/srv/new", "/srv/shop")
 
 	n.level = state.Level
-	n.wantPaths("when all are upgraded", "/mnt/media", "/srv/new")
+	n.wantPaths("when all are upgraded", "/mnt/media", "/srv/new", "/srv/shop")
 }
 
 func TestDirectoryThatWasCreatedForReaders(t *testing.T) {

@@ -164,3 +164,25 @@ func TestRealDirectories(t *testing.T) {
 		}
 	}
 }
+
+// A user starts anew with `stack rm`, `rm -r data` and `deploy`, before the node has looked at its paths again.
+func TestDirectoriesThatTheEngineCreatesAgain(t *testing.T) {
+	const db, uploads = "/srv/data/db", "/srv/data/uploads"
+	above := []string{"data", "srv"}
+	n := newNode(t, map[string]Found{
+		"/srv":  {Content: Filled, ID: "srv"},
+		db:      {Content: Filled, ID: "db", Above: above},
+		uploads: {Content: Filled, ID: "uploads", Above: above},
+	})
+	n.note(writer(db))
+	n.note(writer(uploads))
+
+	for _, at := range []string{"/srv/data", db, uploads} {
+		n.machine[at] = Found{Content: Missing, ID: "srv"}
+	}
+	n.note(writer(db))
+
+	n.machine[db] = Found{Content: Empty, ID: "new db"}
+	n.machine[uploads] = Found{Content: Missing, ID: "new data"}
+	n.wantVanished("after the first task has got its directory", "")
+}
