@@ -66,6 +66,7 @@ func (m *membership) buildExecutor() (err error) {
 		Pulling:        m.images.Fetching,
 		VolumesChanged: func() { m.facts.VolumesChanged() },
 		Directories:    m.directories,
+		AwaitPaths:     func(ctx context.Context, t state.AssignedTask) error { return m.volumes.Admit(ctx, t) },
 		Admit:          m.admit,
 		Removing:       func(name string) func() { return m.ledger.Removing(name) },
 		Incomplete:     func() []string { return m.disk.Incomplete() },

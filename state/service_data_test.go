@@ -46,7 +46,7 @@ func TestDataOf(t *testing.T) {
 		"a socket":                 {mount: bind("/srv/agent.sock", "/agent.sock")},
 		"the root directory":       {mount: bind("/", "/host")},
 		"shared bind mounts":       {labels: sharedBinds, mount: bind("/mnt/media", "/media"), want: DataShared},
-		"a database":               {image: "postgres:18", mount: bind("/mnt/db", "/var/lib/postgresql"), want: DataBind},
+		"a database":               {image: "postgres:18", mount: bind("/db", "/var/lib/postgresql"), want: DataBind},
 		"an unknown image":         {image: "vault", mount: bind("/srv/vault", "/data"), want: DataBind},
 		"what another service writes": {
 			mount: readOnly(bind("/srv/x", "/x")), path: DataPath{Kind: PathDirectory, Path: "/srv/x"}, want: DataBind,

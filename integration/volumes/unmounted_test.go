@@ -25,8 +25,6 @@ type diskLab struct {
 
 // TestUnmountedDisk: an image that we do not know never starts on the empty mount point of its disk, with or without a
 // leader, and no snapshot is taken of that. Each remedy that `status` names works.
-//
-//test:tags own-engine
 func TestUnmountedDisk(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.AsRoot(t, "mounting a disk")
@@ -37,7 +35,7 @@ func TestUnmountedDisk(t *testing.T) {
 	l.ref = l.point + "@node2"
 	l.LoadArchive(t, lab.EngineHost(t), images.Tools)
 
-	first, second := newDisk(t), newDisk(t)
+	first := newDisk(t)
 	onMachine(t, "mount", "-o", "loop", first, l.point)
 	l.Deploy(t, "--name", "vault", "--constraint", "node.hostname==node2", "--stop-signal", "SIGKILL",
 		"--mount", "type=bind,target=/data,source="+l.point, images.Tools, "sh", "-c", vaultScript)
@@ -73,11 +71,11 @@ func TestUnmountedDisk(t *testing.T) {
 	onMachine(t, "mount", "-o", "loop", first, l.point)
 	l.wantData(t, "with its disk", "secrets")
 
-	l.replaceDisk(t, second)
+	l.replaceDisk(t)
 	l.On(t, 1, "volume", "restore", l.ref)
 	l.wantData(t, "after a restore", "secrets")
 
-	l.replaceDisk(t, newDisk(t))
+	l.replaceDisk(t)
 	l.On(t, 1, "volume", "rm", "--force", l.ref)
 	l.wantData(t, "after its data was given up", "new")
 	l.On(t, 1, "backup", "--verify")
@@ -112,12 +110,12 @@ func onMachine(t *testing.T, program string, args ...string) {
 }
 
 // replaceDisk restarts the worker with an empty disk.
-func (l diskLab) replaceDisk(t *testing.T, image string) {
+func (l diskLab) replaceDisk(t *testing.T) {
 	t.Helper()
 
 	l.On(t, 2, "down")
 	onMachine(t, "umount", l.point)
-	onMachine(t, "mount", "-o", "loop", image, l.point)
+	onMachine(t, "mount", "-o", "loop", newDisk(t), l.point)
 	l.Control(t, "start", "node2")
 	l.awaitVanished(t, 1)
 }

@@ -22,7 +22,7 @@ func (r *run) onlySavedGaps() []state.BackupGap {
 	return slices.DeleteFunc(slices.Concat(r.unsavedImages(), r.Gaps(r.saved)), func(g state.BackupGap) bool {
 		// What nodes have reported may be outdated in a backup, because a new report alone causes no new one. If the
 		// data has joined a set since, unknownUploads finds that.
-		followsReport := slices.Contains([]state.GapCause{state.GapNotYet, state.GapTooLarge, state.GapUndecided}, g.Cause)
+		followsReport := g.Cause == state.GapNotYet || g.Cause == state.GapTooLarge || g.Cause == state.GapUndecided
 		if r.live != nil && (followsReport || !g.IsMissing()) {
 			return true
 		}

@@ -25,8 +25,8 @@ const (
 // Found is what is at a path of the machine.
 type Found struct {
 	Content Content
-	// ID is the filesystem.Identity of the path. If that is missing or out of sight, it is that of the nearest directory
-	// above it.
+	// ID is the filesystem.Identity of the path. If that is missing or out of sight, it is that of the nearest
+	// directory above it.
 	ID string
 	// Above has the IDs of the further directories above, as far as they are on the same file system.
 	Above []string

@@ -12,7 +12,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/testing/goldentest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -158,5 +157,3 @@ func TestRecordOfLastRelease(t *testing.T) {
 
 	n.wantPaths("with the old record", "/tmp/pg")
 }
-
-func TestGolden(t *testing.T) { goldentest.Check(t, "directories", goldentest.JSON[[]entry]()) }

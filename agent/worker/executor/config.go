@@ -72,6 +72,8 @@ type Config struct {
 	VolumesChanged func()
 	// Directories records the paths of the machine that tasks write to. The default has its file in Dir.
 	Directories *directories.Record
+	// AwaitPaths is called before a task's sandbox is created, and may keep that from happening. Optional.
+	AwaitPaths func(context.Context, state.AssignedTask) error
 	// Admit is called before a task's volumes are created, and may keep that from happening. Optional.
 	Admit func(context.Context, state.AssignedTask) error
 	// Removing is called before a volume is removed on request, and done when that has ended. Optional.
@@ -85,6 +87,9 @@ type Config struct {
 
 // withDefaults returns the configuration with its optional values set.
 func (cfg Config) withDefaults() Config {
+	if cfg.AwaitPaths == nil {
+		cfg.AwaitPaths = func(context.Context, state.AssignedTask) error { return nil }
+	}
 	if cfg.Admit == nil {
 		cfg.Admit = func(context.Context, state.AssignedTask) error { return nil }
 	}

@@ -108,7 +108,7 @@ func (c *controller) Prepare(ctx context.Context) error {
 		return err
 	}
 	// A task that waits here leaves its predecessor running, and does not claim the volume.
-	if err := c.checkWriters(ctx, spec); err != nil {
+	if err := c.awaitData(ctx, spec); err != nil {
 		return err
 	}
 	if err := c.sandbox.ensure(ctx, spec, sb); err != nil {

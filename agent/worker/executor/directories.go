@@ -10,6 +10,15 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
+// awaitData returns a temporary error while a task has to wait for its paths, or for other writers. It comes before the
+// sandbox, whose mount namespace gets a disk that is mounted later only if the machine propagates its mounts.
+func (c *controller) awaitData(ctx context.Context, spec *swarm.ContainerSpec) error {
+	if err := c.volumes.awaitPaths(ctx, c.task); err != nil {
+		return err
+	}
+	return c.checkWriters(ctx, spec)
+}
+
 // noteDirectories records the task's paths of the machine. The spec's templates are filled in.
 func (tv *taskVolumes) noteDirectories(spec *swarm.ContainerSpec) error {
 	t := *tv.task

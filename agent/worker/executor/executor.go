@@ -169,7 +169,8 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 		owner: e.owner, engine: e.engine, containers: e.containers, content: e.content, dirs: e.dirs,
 		helpers: e.helpers, directories: e.directories, engineVolumes: e.engineVolumes, versions: e.versions,
 		nodeVolumes: e.volumes, directoryMaker: e.directoryMaker, imagePaths: e.imagePaths, admit: e.cfg.Admit,
-		task: &c.task, log: log,
+		awaitPaths: e.cfg.AwaitPaths,
+		task:       &c.task, log: log,
 	}
 	return c
 }

@@ -33,6 +33,7 @@ type taskVolumes struct {
 	directoryMaker *directoryMaker
 	imagePaths     *pathSummaries
 	admit          func(context.Context, state.AssignedTask) error // Config.Admit
+	awaitPaths     func(context.Context, state.AssignedTask) error // Config.AwaitPaths
 
 	task  *state.AssignedTask
 	image engineImage
