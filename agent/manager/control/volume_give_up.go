@@ -38,7 +38,8 @@ func (r request) setToGiveUp() (*state.VolumeSet, error) {
 		return nil, apierr.Conflict("a restore of %s is in progress: wait for it to finish", s.Name())
 	case len(s.Paths) > 0 && holder.Answers() && len(s.Users) > 0:
 		return nil, apierr.Conflict("%s belongs to its machine, and the swarm never removes it: to end its backup, "+
-			"give its mount `x-backup: false`", s.Member(volume))
+			"give its mount `x-backup: false`; if it has vanished, `meshswarm volume rm --force %[1]s@%s` lets its "+
+			"tasks start empty", s.Member(volume), holder.Name())
 	case hasVolume && holder.Answers() && namesSet:
 		return nil, apierr.Conflict("node %s has volume %s: remove it with `meshswarm volume rm --node %[1]s %[2]s`",
 			holder.Name(), volume)

@@ -63,7 +63,7 @@ func fileLines(changes []project.FileChanges, asSteps bool) (lines []string) {
 		{"add", "Adding", "", added},
 		{doUpdate, "Replacing", "", replaced},
 		{doRemove, "Removing", "", removed},
-		{doKeep, "Leaving alone", ": tasks have written there", left},
+		{doKeep, "Leaving alone", ": tasks write to the same ignored directory or pattern", left},
 		{doKeep, "", ": this checkout lacks them, and git does not track them", leftovers},
 	} {
 		if len(kind.names) == 0 {

@@ -24,7 +24,7 @@ func TestFileLines(t *testing.T) {
 		"add     files    ./a, ./b, ./c, ./d and 3 more",
 		"update  files    ./certs, ./index.html",
 		"remove  files    " + output.OneLine("./conf/old\nrule"),
-		"keep    files    ./settings, ./uploads/mine: tasks have written there",
+		"keep    files    ./settings, ./uploads/mine: tasks write to the same ignored directory or pattern",
 		"keep    files    ./old: this checkout lacks them, and git does not track them",
 	}
 	const asSteps = true
