@@ -38,7 +38,6 @@ type Planner struct {
 	replicas, mounters map[string][]*state.Replica
 	// leaving has, by their holder, the target of the unnamed sets that begin to move in this plan.
 	leaving map[string]string
-	last    map[string][]*state.Task // see lastTasks
 	plan    Plan
 }
 
