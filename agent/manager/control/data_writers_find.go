@@ -19,7 +19,7 @@ import (
 // writer is a service of a stack, with one of the volumes or paths that it writes to.
 type writer struct {
 	spec *swarm.ServiceSpec
-	// name is that of the volume, or the path, without templates.
+	// name is the volume's name, or the path, without templates.
 	name string
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// A disk that is not mounted leaves an empty directory at its mount point, and nothing below. A task would begin anew
+// A disk that is not mounted leaves an empty directory at its mount point, and nothing below. A task would start empty
 // there, so the Record remembers which directory had the files. A path has vanished if it is now another, empty
 // directory, or is missing together with its file system. It has not if it was emptied or removed in place.
 

@@ -165,7 +165,7 @@ func TestRealDirectories(t *testing.T) {
 	}
 }
 
-// A user starts anew with `stack rm`, `rm -r data` and `deploy`, before the node has looked at its paths again.
+// A user starts over with `stack rm`, `rm -r data` and `deploy`, before the node has looked at its paths again.
 func TestDirectoriesThatTheEngineCreatesAgain(t *testing.T) {
 	const db, uploads = "/srv/data/db", "/srv/data/uploads"
 	above := []string{"data", "srv"}

@@ -86,7 +86,7 @@ func (a *adapter) reportDatabases(s *succession) {
 func (a *adapter) reportTrackedDatabases(p *place, root string, t *tree, fileOf func(name string) string) {
 	for _, name := range t.data {
 		file := fileOf(name)
-		holdsNothing := isBlank(file) || strings.HasSuffix(name, "-shm") // SQLite makes that index anew
+		holdsNothing := isBlank(file) || strings.HasSuffix(name, "-shm") // SQLite rebuilds that index
 		if !t.origins.isProjectsDatabase(name, file) || holdsNothing {
 			continue
 		}

@@ -34,7 +34,7 @@ type Swarm struct {
 	// TodaysDefaults is set if the stack has stackdefaults.ProjectPaths, and GetsDevices if it has
 	// stackdefaults.Devices.
 	TodaysDefaults, GetsDevices bool
-	// Level is the swarm's (state.Level), and Paths is that of the stack's record.
+	// Level is the swarm's (state.Level), and Paths comes from the stack's record.
 	Level int
 	Paths map[string]state.PathRecord
 	// RemovesLeftovers is set if the user wants the untracked files removed that the checkout lacks.

@@ -7,7 +7,7 @@ import (
 )
 
 // keepUnnamed lets a new service keep its unnamed volumes from task to task, as in a stack. The user's own label takes
-// precedence, and a job is meant to start anew.
+// precedence, and a job is meant to start empty.
 func keepUnnamed(spec *swarm.ServiceSpec) {
 	_, given := spec.Labels[state.LabelKeepUnnamed]
 	if given || state.ModeOf(spec.Mode).Job() {
