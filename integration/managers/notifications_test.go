@@ -76,7 +76,9 @@ func TestNotifications(t *testing.T) {
 	if lines := r.Lines("ops", "over service hundred"); len(lines) > 0 {
 		t.Errorf("a problem that lasts was reported as over: %q", lines)
 	}
+
 	l.On(t, last, "service", "rm", "hundred")
+	l.On(t, last, "notify", "rm", "stalls")
 }
 
 // checkAddressIsHidden looks for the webhooks' addresses in all that mentions them, and on the nodes' disks.
