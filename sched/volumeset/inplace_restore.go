@@ -73,7 +73,7 @@ func (p *Planner) targetFor(s *state.VolumeSet, named *state.Node) (*state.Node,
 	var free []*state.Node
 	var names []string
 	var why []reason.Message
-	for _, n := range p.candidates(s) {
+	for _, n := range p.withSiblingsFirst(s, p.candidates(s)) {
 		no := p.cannotRestore(s, n)
 		if no.Empty() && p.awaitsOwnSet(s, n) {
 			no = reason.Public("gets back its own")
@@ -108,32 +108,6 @@ func (p *Planner) namesake(s *state.VolumeSet) *state.Node {
 		}
 	}
 	return nil
-}
-
-// besideSiblings returns the node for the restore of a set: the one that a user has named, or else the one to which
-// other data of its users has gone from the same holder, or nil. It refuses to split what a task writes to. For an
-// ordinary set, only the sets in place count.
-func (p *Planner) besideSiblings(s *state.VolumeSet, named *state.Node) (*state.Node, error) {
-	isUser := func(u state.VolumeUser) bool {
-		return slices.ContainsFunc(s.Users,
-			func(own state.VolumeUser) bool { return own.Service == u.Service && own.Slot == u.Slot })
-	}
-
-	for _, o := range p.View.VolumeSets() {
-		n := p.View.Node(o.Holder)
-		isFromHolder := o.Last != nil && o.Last.Err == "" && o.Last.From == s.Holder && o.Holder != s.Holder
-		isSibling := (s.InPlace || o.InPlace) && isFromHolder && slices.ContainsFunc(o.Users, isUser)
-
-		switch {
-		case !isSibling || !n.Answers():
-		case named == nil:
-			return n, nil
-		case named.ID != n.ID && s.IsWritten() && o.IsWritten():
-			return nil, fmt.Errorf("the tasks of %s also use %s, which is on node %s now: restore it there with "+
-				"--node %[3]s", s.Name(), o.Name(), n.Name())
-		}
-	}
-	return named, nil
 }
 
 // awaitsOwnSet reports whether a node is the namesake for another lost set with one of the same volumes.

@@ -130,8 +130,7 @@ func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, 
 
 	s := found.Clone()
 	if s == nil {
-		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
-			"or name a store with --outside FILE")
+		return state.Op{}, p.noCopies(volume)
 	}
 	p.indexReplicas()
 	holder := p.View.Node(s.Holder)
@@ -191,10 +190,29 @@ func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, 
 		reasons(why, "the swarm has no other node"), advice)
 }
 
+// noCopies is the error for VOLUME or VOLUME@NODE without a set.
+func (p *Planner) noCopies(ref string) error {
+	volume, node := state.SplitVolumeRef(ref)
+
+	var holders []string
+	for _, s := range p.View.InPlaceSets(volume) {
+		holders = append(holders, s.HolderName)
+	}
+	if len(holders) > 0 {
+		slices.Sort(holders)
+		return notFound(fmt.Sprintf("volume %s is backed up from %s, and not from a node %s", volume,
+			strings.Join(holders, ", "), node))
+	}
+
+	return notFound("volume " + ref + " has no copies in this swarm: see `meshswarm volume ls`, or name a store " +
+		"with --outside FILE")
+}
+
 // restoreTargets returns the nodes on which a set may be restored, the best first. A holder that has lost only the
 // volumes comes first, and is the only one if their tasks have other data there.
 func (p *Planner) restoreTargets(s *state.VolumeSet, keepers []*state.Node) []*state.Node {
-	holder, others := p.View.Node(s.Holder), slices.Concat(keepers, p.candidates(s))
+	holder := p.View.Node(s.Holder)
+	others := p.withSiblingsFirst(s, slices.Concat(keepers, p.candidates(s)))
 
 	switch {
 	case !ready(holder) || hasAll(holder, s.Volumes):
