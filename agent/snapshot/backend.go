@@ -77,6 +77,16 @@ type directory struct {
 	foreign bool
 }
 
+// rootError is the error for an off-site directory that cannot be reached. It is never taken for a missing object. If
+// the directory does not exist, it matches ErrLost.
+type rootError struct{ stat error }
+
+func (e rootError) Error() string { return "the off-site directory must exist: " + e.stat.Error() }
+
+func (e rootError) Is(target error) bool {
+	return target == ErrLost && errors.Is(e.stat, fs.ErrNotExist)
+}
+
 // stopTimeout is how long a canceled call may take to end. A mounted directory that hangs delays a stop by that much.
 const stopTimeout = 10 * time.Second
 
@@ -98,7 +108,7 @@ func (d directory) call(ctx context.Context, f func() error) error {
 	go func() {
 		defer d.mounted.leave()
 		if _, err := os.Stat(d.root); err != nil {
-			done <- fmt.Errorf("the off-site directory must exist: %v", err) // not to be taken for a missing object
+			done <- rootError{err}
 			return
 		}
 		done <- f()

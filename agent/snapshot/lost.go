@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// ErrLost is wrapped by errors about something that was written to a store, and is no longer there.
+// ErrLost is wrapped by errors about something that was written to a store, and is no longer there. A store
+// without its directory or bucket has lost everything.
 var ErrLost = errors.New("the store has lost")
 
 // Confirm returns an error that wraps ErrLost if the repository lacks a snapshot and has none that is as recent, or if

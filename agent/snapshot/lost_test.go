@@ -2,6 +2,9 @@ package snapshot
 
 import (
 	"errors"
+	"io/fs"
+	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +20,26 @@ func TestConfirm(t *testing.T) {
 		check(t, err)
 		testConfirm(t, o)
 	})
+}
+
+func TestMissingStoreHasLostEverything(t *testing.T) {
+	dir := t.TempDir()
+	inDirectory := offSiteIn(t, dir)
+	check(t, os.Remove(dir))
+
+	file, _ := snapshottest.S3(t)
+	inBucket, err := ParseOffSite([]byte(strings.Replace(file, "bucket=copies", "bucket=absent", 1)))
+	check(t, err)
+
+	for name, o := range map[string]*OffSite{"directory": inDirectory, "bucket": inBucket} {
+		for _, err := range []error{
+			o.Open("set").Confirm(t.Context(), "0123456789ab", noon), o.ConfirmBackup(t.Context(), "swarm", noon),
+		} {
+			if !errors.Is(err, ErrLost) || errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("without its %s: got %v, want a loss that is no missing object", name, err)
+			}
+		}
+	}
 }
 
 func testConfirm(t *testing.T, o *OffSite) {

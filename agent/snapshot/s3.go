@@ -111,7 +111,15 @@ func (e *s3Error) Error() string {
 	return printable(fmt.Sprintf("%d %s %s", e.status, cmp.Or(e.Code, http.StatusText(e.status)), e.Message))
 }
 
-func (e *s3Error) Is(target error) bool { return target == fs.ErrNotExist && e.Code == "NoSuchKey" }
+func (e *s3Error) Is(target error) bool {
+	switch e.Code {
+	case "NoSuchKey":
+		return target == fs.ErrNotExist
+	case "NoSuchBucket":
+		return target == ErrLost
+	}
+	return false
+}
 
 // isEndpoint reports whether a URL names an HTTP server, without credentials, a query or a path.
 func isEndpoint(u *url.URL) bool {

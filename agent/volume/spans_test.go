@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -29,7 +30,7 @@ func TestStoreCatchesUp(t *testing.T) {
 			offSite, _ := snapshot.ParseOffSite([]byte(w.offSite))
 			store, dir := offSite.Open("s"), offSite.String()
 			w.commit("before", store)
-			if err := os.Rename(dir, dir+".away"); err != nil {
+			if err := snapshottest.BeginOutage(dir); err != nil {
 				t.Fatal(err)
 			}
 			w.commit("unsent", w.repository("self"))
@@ -45,7 +46,7 @@ func TestStoreCatchesUp(t *testing.T) {
 			}
 			w.await("the warning", hasFault)
 			polltest.Until(t, "the retention", func() bool { return !w.has("self", first) })
-			if err := os.Rename(dir+".away", dir); err != nil {
+			if err := snapshottest.EndOutage(dir); err != nil {
 				t.Fatal(err)
 			}
 			w.await("the end of the warning", func(s *state.VolumeSet) bool {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
@@ -281,7 +282,7 @@ func TestFailedUploadEndsFollowing(t *testing.T) {
 	w.following(state.OffSite, "")
 	offSite, _ := snapshot.ParseOffSite([]byte(w.offSite))
 	w.commit("sent", offSite.Open("s"))
-	if err := os.Rename(offSite.String(), offSite.String()+".away"); err != nil {
+	if err := snapshottest.BeginOutage(offSite.String()); err != nil {
 		t.Fatal(err)
 	}
 	w.commit("unsent", w.repository("self"))

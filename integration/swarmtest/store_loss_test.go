@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api/health"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
+	"github.com/meshswarm/meshswarm/agent/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -195,6 +196,21 @@ func TestEmptiedStoreOfAService(t *testing.T) {
 	})
 }
 
+func TestMissingStorePromisesNothing(t *testing.T) {
+	runStoredShop(t, func(s storedShop) {
+		s.KeepBackups()
+		s.deploy(nil)
+
+		s.Must(os.Rename(s.storeDir(), s.storeDir()+".away"))
+		for _, volume := range shopVolumes {
+			s.awaitLoss(nextStoreCheck, volume, "everything")
+		}
+
+		s.Must(os.Rename(s.storeDir()+".away", s.storeDir()))
+		s.awaitStored(3*time.Minute, shopVolumes...)
+	})
+}
+
 func TestIntactStoreIsNeverInDoubt(t *testing.T) {
 	runStoredShop(t, func(s storedShop) {
 		s.KeepBackups()
@@ -202,9 +218,9 @@ func TestIntactStoreIsNeverInDoubt(t *testing.T) {
 			state.LabelVolumeCopies: "0", state.LabelVolumeOffSiteEvery: "1m", state.LabelVolumeOffSiteKeep: "1",
 		})
 
-		s.Must(os.Rename(s.storeDir(), s.storeDir()+".away")) // an outage
+		s.Must(snapshottest.BeginOutage(s.storeDir()))
 		s.Pass(nextStoreCheck)
-		s.Must(os.Rename(s.storeDir()+".away", s.storeDir()))
+		s.Must(snapshottest.EndOutage(s.storeDir()))
 		s.Workers[0].Kill()
 		s.Workers[0].Start()
 		s.Pass(nextStoreCheck)

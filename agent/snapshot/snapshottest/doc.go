@@ -1,3 +1,3 @@
 // Package snapshottest has S3 servers on loopback for tests of off-site stores: a real one, and one in memory that
-// counts and delays its requests.
+// counts and delays its requests. It also causes outages of a store in a directory.
 package snapshottest
