@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/executor"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -69,11 +70,24 @@ func (h sessionHandler) Volumes(
 		out.Volumes, err = h.volumes.CompareVolume(ctx, req.Name)
 	case state.VolumesRelease:
 		out.Users, err = h.clusterVolumes.Release(ctx, req.Name)
+	case state.VolumesResolve:
+		out.Links = linkTargets(req.Paths)
 	default:
 		err = fmt.Errorf("this node does not know how to %q volumes: its meshswarm is another version than the "+
 			"manager's", req.Do)
 	}
 	return out, err
+}
+
+// linkTargets returns state.VolumeAnswer.Links.
+func linkTargets(paths []string) map[string]string {
+	links := map[string]string{}
+	for _, path := range paths {
+		if target := filesystem.Resolve(path); target != path {
+			links[path] = target
+		}
+	}
+	return links
 }
 
 // removeVolume removes a volume from the engine, or gives up a volume or a path that has vanished.

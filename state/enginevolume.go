@@ -55,6 +55,8 @@ const (
 	VolumesCompare = "compare"
 	// VolumesRelease makes the node release a cluster volume, whose ID is VolumeRequest.Name.
 	VolumesRelease = "release"
+	// VolumesResolve makes the node follow the symbolic links in VolumeRequest.Paths.
+	VolumesResolve = "resolve"
 )
 
 // VolumeRequest lists or changes the volumes of a node's engine. Apart from tasks, managers have no other access to it.
@@ -78,6 +80,8 @@ type VolumeRequest struct {
 	All     bool                `json:"All,omitempty"`
 	Keep    []string            `json:"Keep,omitempty"`
 	Filters map[string][]string `json:"Filters,omitempty"`
+	// Paths are the paths of the machine to resolve.
+	Paths []string `json:"Paths,omitempty"`
 }
 
 // VolumeAnswer is the result of a VolumeRequest.
@@ -88,6 +92,8 @@ type VolumeAnswer struct {
 	Reclaimed uint64 `json:"Reclaimed,omitempty"`
 	// Users are the tasks that still use a volume, which was therefore not released or discarded.
 	Users []string `json:"Users,omitempty"`
+	// Links has the targets of those of VolumeRequest.Paths that lead elsewhere.
+	Links map[string]string `json:"Links,omitempty"`
 }
 
 // Unclaimed is the Slot of a Volume that was created directly on the node's engine, and that no task uses.

@@ -19,8 +19,8 @@ import (
 // when it is submitted, and from then on its specs count against other stacks.
 
 // checkWriters refuses specs of a deploy that would make their stack a second writer, unless that is confirmed.
-func (b *Backend) checkWriters(v state.View, isConfirmed bool, specs ...*swarm.ServiceSpec) error {
-	shared, err := b.newlyShared(v, specs...)
+func (b *Backend) checkWriters(v state.View, links pathLinks, isConfirmed bool, specs ...*swarm.ServiceSpec) error {
+	shared, err := b.newlyShared(v, links, specs...)
 	if err != nil || isConfirmed {
 		return err
 	}
@@ -44,7 +44,7 @@ func (b *Backend) writerWarnings(v state.View, spec *swarm.ServiceSpec) (warning
 		return nil, nil
 	}
 
-	shared, err := b.newlyShared(v, spec)
+	shared, err := b.newlyShared(v, nil, spec)
 	for _, s := range shared {
 		warnings = append(warnings, fmt.Sprintf("%s: two writers can corrupt the files", s))
 	}
@@ -53,8 +53,8 @@ func (b *Backend) writerWarnings(v state.View, spec *swarm.ServiceSpec) (warning
 
 // newlyShared returns the data of other stacks to which specs would begin to write. A deployer cannot confirm that for
 // a stack outside its scope, and gets an error that does not name it.
-func (b *Backend) newlyShared(v state.View, specs ...*swarm.ServiceSpec) ([]sharedData, error) {
-	shared := findShared(v, specs)
+func (b *Backend) newlyShared(v state.View, links pathLinks, specs ...*swarm.ServiceSpec) ([]sharedData, error) {
+	shared := findShared(v, links, specs)
 
 	isOutside := func(s sharedData) bool { return b.scope != nil && !b.scope.HasStack(s.first.stack()) }
 	if slices.ContainsFunc(shared, isOutside) {
@@ -65,7 +65,7 @@ func (b *Backend) newlyShared(v state.View, specs ...*swarm.ServiceSpec) ([]shar
 
 // dryRunWriters is checkWriters for one change in the dry run of a deploy. v is the whole swarm before any of the
 // changes, which may move a mount from one service of the stack to another.
-func (b *Backend) dryRunWriters(v state.View, req api.DryRunRequest, c api.Change) error {
+func (b *Backend) dryRunWriters(cluster Cluster, v state.View, req api.DryRunRequest, c api.Change) error {
 	if req.Stack == "" || c.Kind != deploy.KindService || c.Do == deploy.Remove {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (b *Backend) dryRunWriters(v state.View, req api.DryRunRequest, c api.Chang
 	if err := json.Unmarshal(c.Spec, &spec); err != nil {
 		return apierr.Invalid("%s of a service: %w", c.Do, err)
 	}
-	return b.checkWriters(v, req.ShareData, &spec)
+	return b.checkWriters(v, askForLinks(cluster, &spec), req.ShareData, &spec)
 }
 
 func specsOf(services []state.DeployedService) (specs []*swarm.ServiceSpec) {

@@ -38,6 +38,9 @@ func (s sharedData) String() string {
 	if s.first.name != s.second.name {
 		theirs = s.first.name
 	}
+	if !deploy.Overlap(s.first.name, s.second.name) {
+		theirs += ", which a symbolic link makes the same place"
+	}
 
 	return fmt.Sprintf("service %s: it mounts %s for writing, and service %s of stack %s writes to %s",
 		s.second.spec.Name, what, s.first.spec.Name, s.first.stack(), theirs)
@@ -68,18 +71,18 @@ func writersOf(specs []*swarm.ServiceSpec) (all []writer) {
 
 // findShared returns the data of other stacks to which specs would write, and their own stack does not write yet. It
 // has one entry for each service, mount and other stack.
-func findShared(v state.View, specs []*swarm.ServiceSpec) (shared []sharedData) {
+func findShared(v state.View, links pathLinks, specs []*swarm.ServiceSpec) (shared []sharedData) {
 	wanted := writersOf(specs)
 	if len(wanted) == 0 {
 		return nil
 	}
 	present := writersOf(scope.ClaimedSpecs(v))
-	places := writerPlaces{view: v, inventory: state.NewInventory(v)}
+	places := writerPlaces{view: v, inventory: state.NewInventory(v), links: links}
 
 	for _, second := range wanted {
 		var stacks []string
 		for _, first := range present {
-			isOthers := first.stack() != second.stack() && deploy.Overlap(first.name, second.name)
+			isOthers := first.stack() != second.stack() && places.mayOverlap(first, second)
 			if isOthers && !slices.Contains(stacks, first.stack()) && places.beginToMeet(first, second, present) {
 				stacks = append(stacks, first.stack())
 				shared = append(shared, sharedData{first, second})
@@ -93,31 +96,47 @@ func findShared(v state.View, specs []*swarm.ServiceSpec) (shared []sharedData) 
 type writerPlaces struct {
 	view      state.View
 	inventory *state.Inventory
+	links     pathLinks
+}
+
+// mayOverlap reports whether two writers would have files in common on some node.
+func (p writerPlaces) mayOverlap(first, second writer) bool {
+	for node := range p.links {
+		if deploy.Overlap(p.links.on(node, first), p.links.on(node, second)) {
+			return true
+		}
+	}
+	return deploy.Overlap(first.name, second.name)
 }
 
 // beginToMeet reports whether second may write on a node with first's data, where its stack does not reach that data
 // already through one of the present writers.
 func (p writerPlaces) beginToMeet(first, second writer, present []writer) bool {
-	common := second.name
-	if len(first.name) > len(common) { // one path lies inside the other
-		common = first.name
-	}
+	own := slices.DeleteFunc(slices.Clone(present), func(w writer) bool { return w.stack() != second.stack() })
 
-	var reached []string
-	for _, own := range present {
-		if own.stack() == second.stack() && deploy.Overlap(own.name, common) && len(own.name) <= len(common) {
-			reached = append(reached, p.reach(own)...)
-		}
-	}
-
-	theirs := p.dataNodes(first)
 	set := p.view.VolumeSetOf(first.name)
 	if set != nil && !set.BackupOnly { // a replicated volume is the same data on whichever node
-		return len(reached) == 0
+		return !slices.ContainsFunc(own, func(w writer) bool { return w.name == first.name })
 	}
-	return slices.ContainsFunc(p.reach(second), func(node string) bool {
-		return slices.Contains(theirs, node) && !slices.Contains(reached, node)
+
+	return slices.ContainsFunc(intersect(p.reach(second), p.dataNodes(first)), func(node string) bool {
+		common := commonPart(p.links.on(node, first), p.links.on(node, second))
+		reachesIt := func(w writer) bool {
+			return commonPart(p.links.on(node, w), common) == common && slices.Contains(p.reach(w), node)
+		}
+		return common != "" && !slices.ContainsFunc(own, reachesIt)
 	})
+}
+
+// commonPart returns the volume or path that two writers have in common, or "". One path may lie inside the other.
+func commonPart(a, b string) string {
+	switch {
+	case !deploy.Overlap(a, b):
+		return ""
+	case len(a) > len(b):
+		return a
+	}
+	return b
 }
 
 // reach returns the nodes on which a writer may get a task. Only a single task is sure to stay with its claim.

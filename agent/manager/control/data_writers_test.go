@@ -122,7 +122,28 @@ func TestDataHasOneStackAsItsWriter(t *testing.T) {
 		"nor for further data":  {crm + sharing + "; crm_web /srv/up at=n1", "test_db /srv", true},
 		"nor after only a read": {crm + "; test_db /srv/pg ro", "test_db /srv/pg", true},
 	} {
-		shared := findShared(writersView(c.have), []*swarm.ServiceSpec{writerSpec(c.next)})
+		shared := findShared(writersView(c.have), nil, []*swarm.ServiceSpec{writerSpec(c.next)})
+		if (len(shared) > 0) != c.isShared {
+			t.Errorf("%s: %q beside %q begins to share %v, want anything: %t", name, c.next, c.have, shared, c.isShared)
+		}
+	}
+}
+
+func TestLinkDoesNotHideAWriter(t *testing.T) {
+	const crm, linked = "crm_db /srv/pg at=n1", "/home/ada/crm/pg"
+	links := pathLinks{"n1": {linked: "/srv/pg", "/home/ada/crm": "/srv"}}
+
+	for name, c := range map[string]struct {
+		have, next string
+		isShared   bool
+	}{
+		"the second has the link": {crm, "test_db " + linked, true},
+		"the first has the link":  {"crm_db " + linked + " at=n1", "test_db /srv/pg/wal", true},
+		"a link above it":         {crm, "test_db /home/ada/crm", true},
+		"on a node without it":    {"crm_db /srv/pg at=n2", "test_db " + linked, false},
+		"shared already":          {crm + "; test_db " + linked + " at=n1", "test_new /srv/pg", false},
+	} {
+		shared := findShared(writersView(c.have), links, []*swarm.ServiceSpec{writerSpec(c.next)})
 		if (len(shared) > 0) != c.isShared {
 			t.Errorf("%s: %q beside %q begins to share %v, want anything: %t", name, c.next, c.have, shared, c.isShared)
 		}
@@ -132,7 +153,7 @@ func TestDataHasOneStackAsItsWriter(t *testing.T) {
 func TestReplicatedVolumeIsSharedOnAnyNode(t *testing.T) {
 	v := writersView("crm_db pg at=n1", &state.VolumeSet{ID: "set", Volumes: []string{"pg"}, Holder: "n1"})
 
-	if shared := findShared(v, []*swarm.ServiceSpec{writerSpec("test_db pg on=n2")}); len(shared) != 1 {
+	if shared := findShared(v, nil, []*swarm.ServiceSpec{writerSpec("test_db pg on=n2")}); len(shared) != 1 {
 		t.Errorf("the second stack shares %v, want the volume", shared)
 	}
 }

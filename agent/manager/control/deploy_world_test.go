@@ -163,6 +163,10 @@ func (c worldCluster) Propose(ctx context.Context, b state.Batch) (uint64, error
 	return c.w.proposer.Propose(ctx, b)
 }
 
+func (worldCluster) Volumes(context.Context, string, state.VolumeRequest) (state.VolumeAnswer, error) {
+	return state.VolumeAnswer{}, nil
+}
+
 func (c worldCluster) Logs(context.Context, string, string, container.LogsOptions) (io.ReadCloser, bool, error) {
 	return io.NopCloser(strings.NewReader("2026-01-01T00:00:00.000000000Z its last words\n")), true, nil
 }

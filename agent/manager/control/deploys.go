@@ -83,6 +83,13 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 	if err := b.checkLostPorts(req); err != nil {
 		return p, err
 	}
+
+	cluster, err := b.Manager()
+	if err != nil {
+		return p, err
+	}
+	links := askForLinks(cluster, specsOf(req.Services)...)
+
 	req.Origin = reason.Clip(req.Origin, 64)
 	withdraw := func() {}
 	dropEntryReasons(req.Services)
@@ -110,7 +117,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 		if err := b.checkDeployGuards(planned); err != nil {
 			return nil, err
 		}
-		if err := b.checkWriters(v, req.ShareData, specsOf(req.Services)...); err != nil {
+		if err := b.checkWriters(v, links, req.ShareData, specsOf(req.Services)...); err != nil {
 			return nil, err
 		}
 		for _, text := range kept {

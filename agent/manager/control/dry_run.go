@@ -36,7 +36,7 @@ func (b *Backend) DryRun(req api.DryRunRequest) (api.DryRunResponse, error) {
 		}
 		err := trial.dryRun(c)
 		if err == nil { // a deployer must not find out who uses a path that it may not mount
-			err = b.dryRunWriters(whole, req, c)
+			err = b.dryRunWriters(cluster, whole, req, c)
 		}
 		if err != nil {
 			answer.Refused = append(answer.Refused, api.NewRefusal(i, err))
