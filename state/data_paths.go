@@ -128,8 +128,8 @@ func UnnamedPaths(c *swarm.ContainerSpec, declared map[string]struct{}) (paths [
 		}
 	}
 	for _, m := range c.Mounts {
-		hasOptions := m.VolumeOptions != nil && !isBelowOmitted(m)
-		if isUnnamed(m) && !m.ReadOnly && !hasOptions {
+		isOnOwnDisk := m.VolumeOptions == nil || usesOwnDisk(m.VolumeOptions.DriverConfig)
+		if isUnnamed(m) && !m.ReadOnly && isOnOwnDisk {
 			paths = append(paths, path.Clean(m.Target))
 		}
 	}
@@ -164,29 +164,37 @@ func IsBelowProject(c *swarm.ContainerSpec, at string) bool {
 
 // BoundPath returns the path of the machine that a bind mount or a volume with `o: bind` shows, or "".
 func BoundPath(m mount.Mount) string {
-	if m.Type == mount.TypeBind {
+	switch {
+	case m.Type == mount.TypeBind:
 		return m.Source
+	case m.VolumeOptions == nil:
+		return ""
 	}
-	if m.VolumeOptions == nil || m.VolumeOptions.DriverConfig == nil {
+	return BoundDevice(m.VolumeOptions.DriverConfig)
+}
+
+// BoundDevice returns the path of the machine that a volume's driver binds, or "". d may be nil.
+func BoundDevice(d *mount.Driver) string {
+	if d == nil || (d.Name != "" && d.Name != "local") {
 		return ""
 	}
 
-	options := m.VolumeOptions.DriverConfig.Options
-	flags := strings.Split(options["o"], ",")
+	flags := strings.Split(d.Options["o"], ",")
 	if !slices.Contains(flags, "bind") && !slices.Contains(flags, "rbind") {
 		return ""
 	}
-	return options["device"]
+	return d.Options["device"]
 }
 
-// Binds returns the bind mounts of a spec, with clean sources.
+// Binds returns the mounts of a spec that have a BoundPath, as bind mounts with clean sources.
 func Binds(c *swarm.ContainerSpec) (binds []mount.Mount) {
 	if c == nil {
 		return nil
 	}
+
 	for _, m := range c.Mounts {
-		if m.Type == mount.TypeBind {
-			m.Source = path.Clean(m.Source)
+		if source := BoundPath(m); source != "" {
+			m.Type, m.Source, m.VolumeOptions = mount.TypeBind, path.Clean(source), nil
 			binds = append(binds, m)
 		}
 	}
@@ -275,6 +283,8 @@ type MachinePath struct {
 	Counted bool `json:"Counted,omitempty"`
 	// Shared is set for a path outside the project that is on a network file system.
 	Shared bool `json:"Shared,omitempty"`
+	// Special is set for a socket, a pipe or a device, which has no data.
+	Special bool `json:"Special,omitempty"`
 	// Err is why the node cannot read it.
 	Err string `json:"Err,omitempty"`
 }

@@ -211,9 +211,9 @@ func (u *Usage) ReplicaOn(s *Service, slot int, n *Node) *Replica {
 }
 
 // Needed returns the kept volumes without which the replica never starts. They count like named volumes: they are
-// copied, moved and restored together with those.
+// copied, moved and restored together with those. A global service has none, because its tasks never move.
 func (r *Replica) Needed() []DataPath {
-	if len(r.Kept) == 0 {
+	if len(r.Kept) == 0 || r.Service.Mode().PerNode() {
 		return nil
 	}
 

@@ -20,6 +20,7 @@ var unreleased = map[string]string{
 	"cluster Backups.Upgraded":  "agent/manager sets it together with feature.AllPaths",
 	"node MachinePaths.Counted": "agent/node/facts reports it with feature.AllPaths",
 	"node MachinePaths.Shared":  "agent/node/facts reports it with feature.AllPaths",
+	"node MachinePaths.Special": "agent/node/facts reports it with feature.AllPaths",
 
 	"task FormerImage": "sched sets it with feature.UnnamedInUpdates",
 	"task OtherImage":  "sched sets it with feature.UnnamedInUpdates",

@@ -79,10 +79,10 @@ func mountedData(spec *swarm.ServiceSpec, m mount.Mount, paths []DataPath) Data 
 	d := Data{Target: path.Clean(m.Target), ReadOnly: m.ReadOnly}
 
 	switch {
-	case m.Source == "":
-	case m.Type == mount.TypeBind:
-		d.Path = path.Clean(m.Source)
+	case BoundPath(m) != "":
+		d.Path = path.Clean(BoundPath(m))
 		d.Kind = bindKind(spec, d, paths)
+	case m.Source == "":
 	case m.Type == mount.TypeVolume || m.Type == mount.TypeCluster:
 		d.Volume = m.Source
 		d.Kind = volumeKind(m)

@@ -25,6 +25,10 @@ func TestDataOf(t *testing.T) {
 	project := map[string]string{LabelProjectBinds: `["/srv/shop/data"]`}
 	sharedBinds := map[string]string{LabelSharedBinds: "true"}
 	nfs := &mount.VolumeOptions{DriverConfig: &mount.Driver{Options: map[string]string{"type": "nfs"}}}
+	bound := func(driver, device string) mount.Mount {
+		options := map[string]string{"type": "none", "o": "rw,bind", "device": device}
+		return volume(&mount.VolumeOptions{DriverConfig: &mount.Driver{Name: driver, Options: options}})
+	}
 	ofProject := &mount.VolumeOptions{Labels: map[string]string{LabelProjectPath: "./v"}}
 
 	for name, c := range map[string]struct {
@@ -39,6 +43,9 @@ func TestDataOf(t *testing.T) {
 		"a project's volume":       {mount: volume(ofProject), want: DataProject},
 		"a volume on NFS":          {mount: volume(nfs), want: DataShared},
 		"NFS that is only read":    {mount: readOnly(volume(nfs))},
+		"a volume with o: bind":    {mount: bound("local", "/srv/pg"), want: DataBind},
+		"one of a system's path":   {mount: bound("", "/var/log")},
+		"one of another driver":    {mount: bound("other", "/srv/pg"), want: DataShared},
 		"a project's bind mount":   {labels: project, mount: bind("/srv/shop/data/", "/d"), want: DataProject},
 		"a project's settings":     {labels: project, mount: readOnly(bind("/srv/shop/data", "/d")), want: DataProject},
 		"a machine's path":         {labels: project, mount: bind("/mnt/media", "/media"), want: DataBind},

@@ -25,8 +25,7 @@ const firstLook = time.Minute
 // WaitForUnnamed returns how long a task of a service waits for the node with its DataUnnamed, or false if it waits
 // without limit. A DataCache holds no task back.
 //
-// Several replicas seldom have anything there that the others lack, and Redis is usually a cache. Unless they ask for
-// copies, they start elsewhere.
+// Redis is usually a cache, so it starts elsewhere unless it asks for copies.
 func WaitForUnnamed(spec *swarm.ServiceSpec) (wait time.Duration, limited bool) {
 	s := &Service{Spec: *spec}
 	if wait, limited := VolumeWait(s); limited {
@@ -36,8 +35,7 @@ func WaitForUnnamed(spec *swarm.ServiceSpec) (wait time.Duration, limited bool) 
 		return 0, false
 	}
 
-	c := spec.TaskTemplate.ContainerSpec
-	if !RunsOnce(s) || (c != nil && caches.IsServer(c.Image)) {
+	if c := spec.TaskTemplate.ContainerSpec; c != nil && caches.IsServer(c.Image) {
 		return UnnamedWait, true
 	}
 	return 0, false

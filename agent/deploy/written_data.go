@@ -6,10 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -23,30 +21,12 @@ type Written struct {
 
 // WrittenData returns the data at the writable mounts of a spec.
 func WrittenData(spec *swarm.ServiceSpec) (all []Written) {
-	for _, d := range state.DataOf(withPlainBinds(spec), nil) {
+	for _, d := range state.DataOf(spec, nil) {
 		if !d.ReadOnly {
 			all = append(all, Written{Kind: d.Kind, Name: forFirstReplica(spec, cmp.Or(d.Volume, d.Path))})
 		}
 	}
 	return all
-}
-
-// withPlainBinds returns a copy of a spec with a bind mount in place of each volume that has `o: bind`. Each stack has
-// its own name for such a volume, but they all write to its device.
-func withPlainBinds(spec *swarm.ServiceSpec) *swarm.ServiceSpec {
-	container := pointer.Value(spec.TaskTemplate.ContainerSpec)
-	container.Mounts = slices.Clone(container.Mounts)
-	for i, m := range container.Mounts {
-		if source := state.BoundPath(m); source != "" {
-			container.Mounts[i] = mount.Mount{
-				Type: mount.TypeBind, Source: source, Target: m.Target, ReadOnly: m.ReadOnly,
-			}
-		}
-	}
-
-	plain := *spec
-	plain.TaskTemplate.ContainerSpec = &container
-	return &plain
 }
 
 func forFirstReplica(spec *swarm.ServiceSpec, name string) string {

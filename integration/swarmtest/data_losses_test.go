@@ -71,12 +71,8 @@ func (s *dataStory) reboot() {
 // deleteVolume lets a volume vanish while the stack is stopped. Its task waits until the user has restored it, or has
 // brought it back.
 func (s *dataStory) deleteVolume() {
-	before := s.View()
 	candidates := s.ledger.datasets(func(d *dataset) bool {
-		// Several tasks count as able to do without an unnamed volume, unless it has snapshots.
-		isUnnamedOfMany := d.app.spread == perNode && slices.Contains(d.app.declared, d.target)
-		isAwaited := !isUnnamedOfMany || !lastCopied(d.setIn(before), anywhere).IsZero()
-		return isInUse(d) && isAwaited && !isPath(d.source) && !d.app.isLoose
+		return isInUse(d) && !isPath(d.source) && !d.app.isLoose
 	})
 	deleted := pick(s.story, candidates...)
 

@@ -277,10 +277,19 @@ func (s *dataStory) projectMount(a *app, name, target string) mount.Mount {
 // addMedia mounts the directory that every machine has, and that another service may mount too.
 func (s *dataStory) addMedia(a *app) { a.addBind(s.names.path(sharedDir), s.names.path("/media")) }
 
-// addArchive mounts a directory outside the project, which the user includes in the backup whatever its size.
+// addArchive mounts a directory outside the project, which the user includes in the backup whatever its size. It may
+// be the device of a volume with `o: bind`.
 func (s *dataStory) addArchive(a *app) {
 	source, target := s.names.path("/mnt/"+a.name()), s.names.path("/archive")
 	a.addBind(source, target)
+	if s.seed%4 >= 2 {
+		driver := &mount.Driver{Options: map[string]string{"type": "none", "o": "bind", "device": source}}
+		a.container().Mounts[len(a.container().Mounts)-1] = mount.Mount{
+			Type: mount.TypeVolume, Source: a.name() + "_archive", Target: target,
+			VolumeOptions: &mount.VolumeOptions{DriverConfig: driver},
+		}
+	}
+
 	a.spec.Labels[state.LabelMountBackup+target] = "true"
 	a.userDirs = append(a.userDirs, source)
 }

@@ -1,6 +1,7 @@
 package swarmtest
 
 import (
+	"cmp"
 	"maps"
 	"path"
 	"slices"
@@ -58,7 +59,7 @@ func (n *Node) prepareMounts(t state.AssignedTask) (mounts []Mount, _ error) {
 	settings, _ := stored.([]string)
 
 	for _, m := range spec.Mounts {
-		source, err := names.Expand(m.Source)
+		source, err := names.Expand(cmp.Or(state.BoundPath(m), m.Source))
 		if err != nil {
 			return nil, err
 		}
@@ -67,7 +68,7 @@ func (n *Node) prepareMounts(t state.AssignedTask) (mounts []Mount, _ error) {
 		prepared.isWritten = !m.ReadOnly && !slices.Contains(settings, prepared.Target)
 
 		switch {
-		case m.Type == mount.TypeBind:
+		case state.BoundPath(m) != "":
 			prepared.isOfNode = true
 			err = n.disk.mountDirectory(source, m)
 		case slices.Contains(state.LocalVolumes(spec), m.Source):

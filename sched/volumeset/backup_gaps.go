@@ -132,8 +132,12 @@ func (p *Planner) pathGap(n *state.Node, m *member, refused state.GapCause) (g s
 	found := cmp.Or(machinePath(n, m.path), &state.MachinePath{})
 	g.Size = found.Size
 
+	set := p.setWithPath(n, m.path)
+	isJustRestored := set != nil && set.WasRestored() && p.Now.Sub(set.Last.Since) < linger // the report is older
+
 	switch choice, _ := m.choice(); {
-	case goesOffSite(p.setWithPath(n, m.path)) && found.Err == "":
+	case found.Special:
+	case goesOffSite(set) && (found.Err == "" || isJustRestored):
 	case choice == state.BackupDeclined:
 		g.Cause = state.GapOptedOut
 	case p.storeID() == "" && refused != state.GapShared:

@@ -99,7 +99,7 @@ func (p *Planner) selectPaths(n *state.Node, paths []*member) (joined []*member,
 			}
 		case set != nil:
 			joined = append(joined, m)
-		case found == nil:
+		case found == nil || found.Special:
 		case choice == state.BackupAlways:
 			joined = append(joined, m)
 		case found.Shared:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
@@ -61,6 +62,23 @@ func TestGapsOfPaths(t *testing.T) {
 	}
 	if got := listed.Stats.BackupGaps[3].Name; got != "example/app:1" {
 		t.Errorf("viewers get the image %q", got)
+	}
+}
+
+func TestVanishedPathKeepsItsAge(t *testing.T) {
+	volume := state.PathVolume("/srv/vault")
+	stats := api.Stats{
+		Backups: &state.BackupStatus{},
+		VolumeSets: []*state.VolumeSet{{
+			InPlace: true, HolderName: "n1", Volumes: []string{volume}, Paths: map[string]string{volume: "/srv/vault"},
+			Users: []state.VolumeUser{{Service: "app", Slot: 1}}, Policy: state.BackupPolicy(nil),
+			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: "s", Taken: now.Add(-5 * time.Minute)}},
+		}},
+		BackupGaps: []state.BackupGap{{Cause: state.GapNotYet, Name: "/srv/vault", Node: "n1", Err: "it has vanished"}},
+	}
+
+	if rows := Backups(nil, stats, now); len(rows) != 1 || rows[0].LossText() != "the last 5m" {
+		t.Errorf("got %+v, want one row with the age of the snapshot", rows)
 	}
 }
 

@@ -94,7 +94,8 @@ func UploadError(stats api.Stats) string {
 	return ""
 }
 
-// withGaps adds the volumes and paths that are in no backup. A replicated volume has its row already.
+// withGaps adds the volumes and paths that are in no backup. A replicated volume has its row already,
+// and so has a path that its node can no longer read.
 func withGaps(backups []Backup, gaps []state.BackupGap) []Backup {
 	sets := len(backups)
 
@@ -104,7 +105,10 @@ func withGaps(backups []Backup, gaps []state.BackupGap) []Backup {
 			continue
 		}
 
-		hasIt := func(b Backup) bool { return b.Node == "" && b.Every == 0 && slices.Contains(b.Volumes, g.Name) }
+		hasIt := func(b Backup) bool {
+			isReplicated := b.Node == "" && b.Every == 0
+			return slices.Contains(b.Volumes, g.Name) && (isReplicated || b.Node == g.Node)
+		}
 		if i := slices.IndexFunc(backups[:sets], hasIt); i >= 0 {
 			backups[i].LeftOut = g.Why()
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/dbimage"
 )
@@ -74,7 +75,7 @@ func (r *run) locate(
 		m.role = roleOf(c.Image, d)
 		for _, own := range c.Mounts {
 			if path.Clean(own.Target) == d.Target && own.VolumeOptions != nil {
-				m.setSubpath(own.VolumeOptions.Subpath)
+				m.setSubpath(path.Join(m.subpath(), own.VolumeOptions.Subpath))
 			}
 		}
 		found = append(found, m)
@@ -218,12 +219,9 @@ func (d *Database) setMounts() {
 }
 
 // root returns the path of the mount's files in their snapshot.
-func (m restored) root() string {
-	if m.VolumeOptions == nil {
-		return m.Source
-	}
-	return path.Join(m.Source, m.VolumeOptions.Subpath)
-}
+func (m restored) root() string { return path.Join(m.Source, m.subpath()) }
+
+func (m restored) subpath() string { return pointer.Value(m.VolumeOptions).Subpath }
 
 // pathOf returns where the container sees a path of the mount's snapshot, or "".
 func (m restored) pathOf(entry string) string {

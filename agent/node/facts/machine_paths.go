@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math/bits"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -165,6 +166,10 @@ func (f *Facts) watchPath(ctx context.Context, path string, w pathWatch) {
 
 // measure looks at a path once.
 func (f *Facts) measure(ctx context.Context, path string, w pathWatch) state.MachinePath {
+	if info, err := os.Stat(path); err == nil && !info.IsDir() && !info.Mode().IsRegular() {
+		return state.MachinePath{Path: path, Special: true}
+	}
+
 	isShared := !w.inProject && filesystem.OnNetwork(path)
 
 	var limit int64
@@ -185,7 +190,7 @@ func forLevel(paths []state.MachinePath, level int) []state.MachinePath {
 		return paths
 	}
 
-	paths = slices.Clone(paths)
+	paths = slices.DeleteFunc(slices.Clone(paths), func(p state.MachinePath) bool { return p.Special })
 	for i, p := range paths {
 		paths[i] = state.MachinePath{Path: p.Path, Size: p.Size, Err: p.Err}
 	}

@@ -3,6 +3,7 @@ package facts
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/internal/testing/bubbletest"
 	"github.com/meshswarm/meshswarm/state"
@@ -74,4 +76,19 @@ func TestMachinePathsAreMeasured(t *testing.T) {
 		f.Assign(state.Assignments{})
 		want(0, 4)
 	})
+}
+
+func TestPipeIsNoData(t *testing.T) {
+	pipe := filepath.Join(t.TempDir(), "commands")
+	if err := unix.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	f := newFacts(Config{Measure: func(context.Context, string, int64) (int64, error) {
+		return 0, errors.New("neither a directory nor a file")
+	}})
+	got, want := f.measure(t.Context(), pipe, pathWatch{}), state.MachinePath{Path: pipe, Special: true}
+	if got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
 }

@@ -53,6 +53,13 @@ func newTestNode(t *testing.T) *testNode {
 			}
 		})
 	}
+	handle("GET /v1.51/volumes", func(string) (any, bool) {
+		var list volume.ListResponse
+		for _, v := range n.volumes {
+			list.Volumes = append(list.Volumes, &v)
+		}
+		return list, true
+	})
 	handle("GET /v1.51/volumes/{name}", func(name string) (any, bool) { v, ok := n.volumes[name]; return v, ok })
 	handle("DELETE /v1.51/volumes/{name}", func(name string) (any, bool) {
 		delete(n.volumes, name)

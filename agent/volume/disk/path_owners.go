@@ -47,7 +47,7 @@ func (d *Disk) ownerSeen(ctx context.Context, path string) (*copier.Owner, error
 
 // usersOf returns the IDs of the containers that mount a path. Those that say most about its owner come first.
 func (d *Disk) usersOf(ctx context.Context, path string) (ids []string, _ error) {
-	own, err := d.ownDirs(ctx)
+	bound, err := d.boundPaths(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (d *Disk) usersOf(ctx context.Context, path string) (ids []string, _ error)
 	ranks := map[string]int{}
 	for _, c := range list {
 		for _, m := range c.Mounts {
-			source := bindSource(c, m, own)
+			source := bound.of(c, m)
 			if source == "" || !state.Overlap(source, path) {
 				continue
 			}

@@ -97,8 +97,13 @@ func (d *Disk) checkUnmounted(ctx context.Context, p stagedPath, isReplaced bool
 	if err != nil {
 		return reason.Errorf("list containers: %w", err)
 	}
+	bound, err := d.boundPaths(ctx)
+	if err != nil {
+		return err
+	}
+
 	for _, c := range list {
-		mountsIt := func(m container.MountPoint) bool { return state.IsWithin(bindSource(c, m, nil), p.Target) }
+		mountsIt := func(m container.MountPoint) bool { return state.IsWithin(bound.of(c, m), p.Target) }
 		if slices.ContainsFunc(c.Mounts, mountsIt) {
 			return reason.Errorf("container %.12s still runs with %s, and would not see the restored files: stop its "+
 				"service first", c.ID, reason.Private(p.Path))
@@ -111,7 +116,7 @@ func (d *Disk) checkUnmounted(ctx context.Context, p stagedPath, isReplaced bool
 func (d *Disk) restoring(path string) string {
 	for _, m := range d.marks() {
 		for _, p := range m.Paths {
-			if state.Overlap(path, p.Path) || state.Overlap(resolve(path), p.Target) {
+			if state.Overlap(path, p.Path) || state.Overlap(filesystem.Resolve(path), p.Target) {
 				return p.Path
 			}
 		}

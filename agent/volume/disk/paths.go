@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/agent/volume/copier"
+	"github.com/meshswarm/meshswarm/internal/filesystem"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -32,24 +33,13 @@ type missingPath struct{ error }
 func (e missingPath) Unwrap() error      { return e.error }
 func (missingPath) Is(target error) bool { return target == ErrNoVolume }
 
-// resolve follows the links in a path, as far as it exists and the node's account can see it.
-func resolve(path string) string {
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		return target
-	}
-	if above := filepath.Dir(path); above != path {
-		return filepath.Join(resolve(above), filepath.Base(path))
-	}
-	return path
-}
-
 // ownDirs returns the directories of the node and of its engine. No snapshot has their files, and no restore writes
 // there.
 func (d *Disk) ownDirs(ctx context.Context) (dirs []string, _ error) {
 	info, err := d.helpers.Engine(ctx)
 	for _, dir := range []string{d.cfg.DataDir, d.cfg.Dir, info.DockerRootDir, containerdDir} {
 		if dir != "" {
-			dirs = append(dirs, resolve(dir))
+			dirs = append(dirs, filesystem.Resolve(dir))
 		}
 	}
 	return dirs, err
@@ -59,13 +49,13 @@ func isInAny(path string, dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return state.IsWithin(path, dir) })
 }
 
-// resolveData is resolve for a path with data of tasks.
+// resolveData is filesystem.Resolve for a path with data of tasks.
 func (d *Disk) resolveData(ctx context.Context, path string) (string, error) {
 	if !filepath.IsAbs(path) || filepath.Clean(path) == "/" {
 		return "", reason.Errorf("%q is not an absolute path below /", reason.Private(path))
 	}
 
-	target := resolve(filepath.Clean(path))
+	target := filesystem.Resolve(filepath.Clean(path))
 	own, err := d.ownDirs(ctx)
 	if err == nil && isInAny(target, own) {
 		err = reason.Errorf("%s is in the storage of the node or of its container engine, which no backup or "+
@@ -109,7 +99,7 @@ func (d *Disk) describePath(ctx context.Context, name string) (Volume, error) {
 // IsEmpty reports whether tasks would find a path of the machine empty or missing. They may get further than the node's
 // account.
 func (d *Disk) IsEmpty(ctx context.Context, path string) (bool, error) {
-	found, err := d.step(ctx, copier.Step{Do: copier.Look, Path: resolve(path)})
+	found, err := d.step(ctx, copier.Step{Do: copier.Look, Path: filesystem.Resolve(path)})
 	if err != nil {
 		return false, reason.Errorf("look at %s: %w", reason.Private(path), err)
 	}
@@ -207,39 +197,26 @@ func (d *Disk) step(ctx context.Context, s copier.Step) (copier.Found, error) {
 	return result.Found, err
 }
 
-// bindSource returns the resolved source of a container's bind mount of the user's files, or "" for any other mount.
-func bindSource(c container.Summary, m container.MountPoint, own []string) string {
-	if m.Type != mount.TypeBind || c.Labels[labelCopier] != "" {
-		return ""
-	}
-
-	source := resolve(filepath.Clean(m.Source))
-	if isInAny(source, own) {
-		return ""
-	}
-	return source
-}
-
 // writesToPaths returns a function that reports whether a container can write at, above or below one of the paths that
 // names stand for.
 func (d *Disk) writesToPaths(ctx context.Context, names []string) (func(container.Summary) bool, error) {
 	var paths []string
 	for _, name := range names {
 		if path := d.paths[name]; path != "" {
-			paths = append(paths, path, resolve(path))
+			paths = append(paths, path, filesystem.Resolve(path))
 		}
 	}
 	if len(paths) == 0 {
 		return func(container.Summary) bool { return false }, nil
 	}
 
-	own, err := d.ownDirs(ctx)
+	bound, err := d.boundPaths(ctx)
 	return func(c container.Summary) bool {
 		return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
 			if !m.RW {
 				return false
 			}
-			source := bindSource(c, m, own)
+			source := bound.of(c, m)
 			return source != "" && slices.ContainsFunc(paths, func(p string) bool { return state.Overlap(source, p) })
 		})
 	}, err

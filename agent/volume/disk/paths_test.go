@@ -16,6 +16,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/volume"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent/snapshot"
@@ -245,16 +246,22 @@ func TestWritersOfPath(t *testing.T) {
 
 	writers := []string{"shop/data", "shop", "shop/data/sub", "link/data"}
 	for _, source := range append(writers, "shop/data2", "shop/data/node/hosts") {
-		for _, writes := range []bool{true, false} {
+		at := home + "/" + source
+		for _, m := range []container.MountPoint{
+			{Type: mount.TypeBind, Source: at, RW: true},
+			{Type: mount.TypeBind, Source: at},
+			{Type: mount.TypeVolume, Name: "bound", RW: true},
+		} {
 			n.lock.Lock()
+			n.volumes["bound"] = volume.Volume{Name: "bound", Options: map[string]string{"o": "bind", "device": at}}
 			c := n.containers["db"]
-			c.Mounts = []container.MountPoint{{Type: mount.TypeBind, Source: home + "/" + source, RW: writes}}
+			c.Mounts = []container.MountPoint{m}
 			n.containers["db"] = c
 			n.lock.Unlock()
 
 			found, err := n.at(home+"/shop/data").toPause(t.Context(), data)
-			if want := writes && slices.Contains(writers, source); err != nil || (len(found) > 0) != want {
-				t.Errorf("a mount of %s (writable: %v) pauses %v (%v), want %v", source, writes, found, err, want)
+			if want := m.RW && slices.Contains(writers, source); err != nil || (len(found) > 0) != want {
+				t.Errorf("a %s mount of %s (RW: %v) pauses %v (%v), want %v", m.Type, source, m.RW, found, err, want)
 			}
 		}
 	}

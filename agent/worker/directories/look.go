@@ -17,7 +17,8 @@ type Content int
 // The values of a Content.
 const (
 	Missing Content = iota
-	Empty           // an empty directory, or something that holds no data, such as a socket
+	Empty           // an empty directory
+	Special         // something that holds no data, such as a socket
 	Filled          // a directory with entries, or a file
 	Closed          // the node's account may not look into it, but tasks may get further
 )
@@ -88,7 +89,7 @@ func contentOf(path string) Content {
 	case info.Mode().IsRegular():
 		return Filled
 	case !info.IsDir():
-		return Empty
+		return Special
 	}
 
 	switch isEmpty, err := filesystem.IsEmpty(path); {

@@ -129,7 +129,7 @@ func (r *Record) written(t state.AssignedTask) (all []entry) {
 		}
 
 		found := r.cfg.Look(d.Path)
-		if found.OnNetwork {
+		if found.OnNetwork || found.Content == Special {
 			continue
 		}
 

@@ -14,7 +14,7 @@ import (
 // isReplaced reports whether a path that had files is no longer the same, and shows no files. Unless it is Closed, it
 // has then vanished.
 func (e entry) isReplaced(found Found) bool {
-	if e.ID == "" || found.Content == Filled {
+	if e.ID == "" || found.Content == Filled || found.Content == Special {
 		return false
 	}
 	if found.Content == Missing {

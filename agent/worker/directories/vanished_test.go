@@ -79,6 +79,16 @@ func TestTasksComeToTheirVanishedPath(t *testing.T) {
 	}
 }
 
+func TestSocketNeitherTiesNorVanishes(t *testing.T) {
+	const at = "/var/lib/incus/unix.socket"
+	n := newNode(t, map[string]Found{at: {Content: Special, ID: "first"}})
+	n.note(writer(at))
+	n.wantPaths("when it is mounted")
+
+	n.machine[at] = Found{Content: Special, ID: "second"}
+	n.wantVanished("after its server's restart", "")
+}
+
 func TestInboxThatIsOftenEmpty(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		const at = "/srv/inbox"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/seed"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -78,8 +80,12 @@ func (tv *taskVolumes) mountKept(ctx context.Context, inv *inventory, key seed.K
 		return err
 	}
 
+	kept := mount.Mount{Type: mount.TypeVolume, Source: c.Volume, Target: key.Path}
+	if tv.optionsAt(key.Path).NoCopy {
+		kept.VolumeOptions = &mount.VolumeOptions{NoCopy: true}
+	}
 	others := slices.DeleteFunc(spec.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == key.Path })
-	spec.Mounts = append(others, mount.Mount{Type: mount.TypeVolume, Source: c.Volume, Target: key.Path})
+	spec.Mounts = append(others, kept)
 
 	switch {
 	case !keepsImageFiles(tv.task):
@@ -90,6 +96,16 @@ func (tv *taskVolumes) mountKept(ctx context.Context, inv *inventory, key seed.K
 		tv.expectData(inv, c)
 	}
 	return tv.versions.take(c, tv.task.Task.ID)
+}
+
+// optionsAt returns the options of the task's volume at a path. They are zero if only the image declares it.
+func (tv *taskVolumes) optionsAt(at string) mount.VolumeOptions {
+	for _, m := range tv.task.Spec.ContainerSpec.Mounts {
+		if path.Clean(m.Target) == at {
+			return pointer.Value(m.VolumeOptions)
+		}
+	}
+	return mount.VolumeOptions{}
 }
 
 // unnamedPaths returns where the task has unnamed volumes.
@@ -155,6 +171,11 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 		return nil, err
 	}
 	c = newKept(key, tv.task.ServiceLabels[state.LabelStack])
+	for name, value := range tv.optionsAt(key.Path).Labels {
+		if isOurs := c.Labels[name] != "" || strings.HasPrefix(name, "meshswarm"); !isOurs {
+			c.Labels[name] = value
+		}
+	}
 	c.SeedID = summary.seedID
 	return c, tv.createVersion(ctx, inv, c, files)
 }

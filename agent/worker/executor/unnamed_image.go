@@ -40,8 +40,8 @@ func (tv *taskVolumes) checkImageFiles(ctx context.Context, c *seed.Version) err
 	if c.Adopted {
 		keep = reason.Public("save the tasks' files first with `meshswarm cp`")
 	}
-	return reason.Errorf("the image has new files in %s, where tasks have written, too: to start all unnamed volumes "+
-		"anew from their images, %s; %s", c.Of.Path, renew, keep)
+	return reason.Errorf("the image has new files in %s, where tasks have written, too: to fill new unnamed volumes "+
+		"from the images, %s; %s", c.Of.Path, renew, keep)
 }
 
 // hidesNewFiles reports whether the task's image has a file at a version's path that is neither in the former image nor
@@ -102,7 +102,12 @@ type pathSummary struct {
 	hasFiles bool
 }
 
+// imagePath returns the files with which an unnamed volume of the task starts.
 func (tv *taskVolumes) imagePath(ctx context.Context, at string) imagePath {
+	if tv.optionsAt(at).NoCopy {
+		return imagePath{list: func() (seed.Files, error) { return nil, nil }, summaries: tv.imagePaths}
+	}
+
 	list := func() (seed.Files, error) {
 		files, err := tv.listImage(ctx, at)
 		if ctx.Err() != nil || errors.Is(err, worker.ErrTemporary) {

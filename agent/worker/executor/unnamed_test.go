@@ -76,6 +76,32 @@ func TestReaderHoldsNoTaskBack(t *testing.T) {
 	s.start(s.image("1", "/data"), "run").do("expect", "/data/db", "row")
 }
 
+func TestUnnamedVolumeWithOptionsIsKept(t *testing.T) {
+	s := newStage(t, keepsAll())
+	withOptions := func(at *state.AssignedTask) {
+		s.image("1", "/www")(at)
+		at.Spec.ContainerSpec.Mounts[0].VolumeOptions = &mount.VolumeOptions{
+			NoCopy: true, Labels: map[string]string{"owner": "ada"},
+		}
+	}
+
+	old := s.start(withOptions, "run")
+	s.expectPaths("kept /www unused=true")
+	if err := s.e.Exec(t.Context(), old.id, []string{"/program", "print", "/www/index"}); err == nil {
+		t.Error("the volume has the image's files")
+	}
+
+	old.do("write", "/www/upload", "photo")
+	kept, err := s.e.UnnamedVolumes(t.Context(), old.id)
+	s.must(err)
+	old.stop()
+
+	s.start(withOptions, "run").do("expect", "/www/upload", "photo")
+	if v, err := s.n.api.VolumeInspect(t.Context(), kept[0]); err != nil || v.Labels["owner"] != "ada" {
+		t.Errorf("the volume has the labels %v (%v), want the mount's", v.Labels, err)
+	}
+}
+
 // inProject mounts the project at /srv, and an unnamed volume below it.
 func (s *stage) inProject(version, target string) func(*state.AssignedTask) {
 	return func(at *state.AssignedTask) {

@@ -134,7 +134,7 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 	if len(uploaded) > 0 {
 		slices.Sort(uploaded)
 		uploaded = slices.Compact(uploaded) // several nodes may each have their own
-		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm volume ls` shows their ages): %s\n",
+		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm status` shows their ages): %s\n",
 			health.OneLine(strings.Join(uploaded, ", ")))
 	}
 	if err != nil {
