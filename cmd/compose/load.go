@@ -67,7 +67,7 @@ func Load(ctx context.Context, from Source) (*Stack, error) {
 	}
 	l.namedByDir = l.Stack == ""
 	if l.namedByDir {
-		l.Stack = strings.Trim(loader.NormalizeProjectName(filepath.Base(l.dir)), "-_")
+		l.Stack = nameOfDir(l.dir)
 		if l.Sealed {
 			return nil, errors.New("the stack has no name: type one, or write `name: …` at the top of the file")
 		}

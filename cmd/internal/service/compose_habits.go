@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -20,9 +21,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
-// This file interprets names as users of Compose type them: a stack's name, or a service's name without its stack.
-// Commands that read, or that work inside a task, accept such a name. Commands that change a service say what to type
-// instead. The hints for unknown commands and flags are in package command.
+// This file says what to type instead of a name that no service has. Names decides what a short name means, and the
+// hints for unknown commands and flags are in package command.
 
 // noSuchServiceError is the error for a name that no service has.
 type noSuchServiceError struct{ text string }
@@ -45,27 +45,38 @@ func nameLookups(node *client.Client, name string) []api.Read {
 	}
 }
 
-// servicesMeant returns the services that a name stands for in Compose, sorted: all services of the stack with that
-// name, or else the services named STACK_name.
-func servicesMeant(ctx context.Context, node *client.Client, name string) (names []string, stack bool) {
-	// Without the list, the caller's error stands.
-	all, _ := node.ServiceList(ctx, inStacks())
-	var members []string
+// stackServices has the sorted names of each stack's services.
+type stackServices map[string][]string
+
+func readStacks(ctx context.Context, node *client.Client) stackServices {
+	all, _ := node.ServiceList(ctx, inStacks()) // without the list, the caller's error stands
+	slices.SortFunc(all, func(a, b swarm.Service) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
+
+	stacks := stackServices{}
 	for _, s := range all {
-		switch of := s.Spec.Labels[compose.LabelStack]; {
-		case of == "":
-		case of == name:
-			members = append(members, s.Spec.Name)
-		case s.Spec.Name == compose.ServiceName(of, name):
-			names = append(names, s.Spec.Name)
+		if stack := s.Spec.Labels[compose.LabelStack]; stack != "" {
+			stacks[stack] = append(stacks[stack], s.Spec.Name)
 		}
 	}
-	stack = len(members) > 0
-	if stack {
-		names = members
+	return stacks
+}
+
+func (s stackServices) names() []string { return slices.Sorted(maps.Keys(s)) }
+
+// having returns the stacks that have a service with a short name.
+func (s stackServices) having(short string) []string {
+	return slices.DeleteFunc(s.names(), func(stack string) bool {
+		return !slices.Contains(s[stack], compose.ServiceName(stack, short))
+	})
+}
+
+// fullNames returns a text such as "blog_db or shop_db".
+func fullNames(stacks []string, short string) string {
+	var names []string
+	for _, stack := range stacks {
+		names = append(names, compose.ServiceName(stack, short))
 	}
-	slices.Sort(names)
-	return names, stack
+	return strings.Join(names, " or ")
 }
 
 // suggestService adds the services that a name may stand for to the error that there is none with that name.
@@ -78,11 +89,12 @@ func suggestService(ctx context.Context, node *client.Client, name string, err e
 
 // serviceHint returns the words that suggestService adds, or "" if the name stands for no service.
 func serviceHint(ctx context.Context, node *client.Client, name string) string {
-	switch names, stack := servicesMeant(ctx, node, name); {
-	case stack:
-		return ": that is a stack, with the services " + strings.Join(names, ", ")
-	case len(names) > 0:
-		return " (did you mean " + strings.Join(names, " or ") + "?)"
+	stacks := readStacks(ctx, node)
+	if members, isStack := stacks[name]; isStack {
+		return ": that is a stack, with the services " + strings.Join(members, ", ")
+	}
+	if having := stacks.having(name); len(having) > 0 {
+		return " (did you mean " + fullNames(having, name) + "?)"
 	}
 	return ""
 }
@@ -106,41 +118,6 @@ func suggestIfMissing(ctx context.Context, node *client.Client, name string, err
 		return suggestService(ctx, node, name, err)
 	}
 	return err
-}
-
-// findService returns the service that the user has named, or an error that says which one they may have meant.
-func findService(ctx context.Context, node *client.Client, name string) (swarm.Service, error) {
-	service, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
-	return service, suggestIfMissing(ctx, node, name, err)
-}
-
-// takeServices is servicesMeant for a command that only reads. It returns nothing if several stacks have such a
-// service.
-func takeServices(ctx context.Context, p *command.Program, node *client.Client, name string) []string {
-	names, stack := servicesMeant(ctx, node, name)
-	if !stack && noteOnlyService(p, name, names) == "" {
-		return nil
-	}
-	return names
-}
-
-// takeService is takeServices for a command that needs one service. It returns "" for the name of a stack.
-func takeService(ctx context.Context, p *command.Program, node *client.Client, name string) string {
-	names, stack := servicesMeant(ctx, node, name)
-	if stack {
-		return ""
-	}
-	return noteOnlyService(p, name, names)
-}
-
-// noteOnlyService returns the service that a name stands for, and tells the user. It returns "" unless there is exactly
-// one.
-func noteOnlyService(p *command.Program, name string, meant []string) string {
-	if len(meant) != 1 {
-		return ""
-	}
-	fmt.Fprintf(p.Err, "note: there is no service %s: this is %s\n", name, meant[0])
-	return meant[0]
 }
 
 // logsMeant prints the logs of what a name stands for: one service after the other, or with --follow all at once.

@@ -45,10 +45,15 @@ func explainCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return &command.StatusError{Code: 64, Err: err}
 			}
-			e, raw, err := readExplanation(c.Context, api.New(node), c.Args().First())
+			name, err := NamesHere(p, node).Full(c.Context, c.Args().First())
+			if err != nil {
+				return err
+			}
+
+			e, raw, err := readExplanation(c.Context, api.New(node), name)
 			switch {
 			case err != nil:
-				return suggestIfMissing(c.Context, node, c.Args().First(), err)
+				return suggestIfMissing(c.Context, node, name, err)
 			case format == "json":
 				_, err := fmt.Fprintln(p.Out, string(raw))
 				return err
@@ -56,7 +61,7 @@ func explainCommand(p *command.Program) *cli.Command {
 				return render(p, e, raw)
 			}
 			if slices.ContainsFunc(e.Nodes, lacksDevices) {
-				s, _, err := node.ServiceInspectWithRaw(c.Context, c.Args().First(), swarm.ServiceInspectOptions{})
+				s, _, err := node.ServiceInspectWithRaw(c.Context, name, swarm.ServiceInspectOptions{})
 				if err != nil {
 					return err
 				}
@@ -64,7 +69,7 @@ func explainCommand(p *command.Program) *cli.Command {
 				explainDevices(c.Context, e.Nodes, wanted, api.New(node).CheckNode)
 			}
 			if e.Egress != nil && len(e.Egress.Machine) > 0 {
-				s, err := findService(c.Context, node, c.Args().First())
+				s, _, err := node.ServiceInspectWithRaw(c.Context, name, swarm.ServiceInspectOptions{})
 				if err != nil {
 					return err
 				}

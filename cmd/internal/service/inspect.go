@@ -41,7 +41,12 @@ func inspectCommand(p *command.Program) *cli.Command {
 			if err := command.OmitReasons(node); err != nil {
 				return err
 			}
-			return p.Inspect(c.Args().Slice(), format, pretty, func(name string) (any, []byte, error) {
+			return p.Inspect(c.Args().Slice(), format, pretty, func(typed string) (any, []byte, error) {
+				name, err := NamesHere(p, node).Full(c.Context, typed)
+				if err != nil {
+					return nil, nil, err
+				}
+
 				s, raw, err := node.ServiceInspectWithRaw(c.Context, name,
 					swarm.ServiceInspectOptions{InsertDefaults: true})
 				if err != nil || !pretty {

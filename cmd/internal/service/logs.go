@@ -65,15 +65,19 @@ func logsCommand(p *command.Program) *cli.Command {
 			"This reads the tasks in the history. `meshswarm logs` also finds earlier ones, and can search.",
 		Flags: sortFlags(o.formatFlags(), slices.DeleteFunc(o.Flags(), searches)),
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
-			name := c.Args().First()
-			err := serviceLogs(c.Context, p, node, o, name)
-			if _, missing := errors.AsType[*noSuchServiceError](err); !missing {
+			name, members, err := findLogName(c.Context, NamesHere(p, node), c.Args().First())
+			if err != nil {
 				return err
 			}
-			if members, isStack := servicesMeant(c.Context, node, name); isStack {
+			if members != nil {
 				return logsMeant(c.Context, p, node, o, members)
 			}
-			return suggestLogSource(c.Context, node, name, err)
+
+			err = serviceLogs(c.Context, p, node, o, name)
+			if _, missing := errors.AsType[*noSuchServiceError](err); missing {
+				return suggestLogSource(c.Context, node, name, err)
+			}
+			return err
 		}),
 	}
 }
@@ -82,6 +86,20 @@ func sortFlags(lists ...[]cli.Flag) []cli.Flag {
 	all := slices.Concat(lists...)
 	slices.SortFunc(all, func(a, b cli.Flag) int { return strings.Compare(a.Names()[0], b.Names()[0]) })
 	return all
+}
+
+// findLogName returns the full form of a name. If that is a stack's and no service's, it also returns its services.
+func findLogName(ctx context.Context, names Names, typed string) (name string, members []string, err error) {
+	s, _, err := names.node.ServiceInspectWithRaw(ctx, typed, swarm.ServiceInspectOptions{})
+	if !mayBeShort(typed, s, err) {
+		return typed, nil, err
+	}
+	if members, isStack := readStacks(ctx, names.node)[typed]; isStack {
+		return typed, members, nil
+	}
+
+	name, err = names.Full(ctx, typed)
+	return name, nil, err
 }
 
 // suggestLogSource adds what the user may have meant to the error that no service or task has a name.

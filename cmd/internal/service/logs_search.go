@@ -193,24 +193,27 @@ func (s *logSearch) flagOfSearches() string {
 
 // resolve narrows the query to what a name stands for: a service, a task or a stack, even a removed one whose logs
 // remain.
-func (s *logSearch) resolve(ctx context.Context, name string) error {
-	ctx, stop := s.p.ReadAhead(ctx, s.node, nameLookups(s.node, name)...)
+func (s *logSearch) resolve(ctx context.Context, typed string) error {
+	ctx, stop := s.p.ReadAhead(ctx, s.node, nameLookups(s.node, typed)...)
 	defer stop()
 
-	err := s.resolveService(ctx, name)
+	name, members, err := findLogName(ctx, NamesHere(s.p, s.node).guessing(), typed)
+	if err != nil {
+		return err
+	}
+	if members != nil {
+		s.query.Stack, s.names = name, members
+		return nil
+	}
+
+	err = s.resolveService(ctx, name)
 	if errdefs.IsNotFound(err) {
 		err = s.resolveTask(ctx, name)
 	}
 	if _, missing := errors.AsType[*noSuchServiceError](err); !missing {
 		return err
 	}
-	if members, isStack := servicesMeant(ctx, s.node, name); isStack {
-		s.query.Stack, s.names = name, members
-		return nil
-	}
-	if meant := takeServices(ctx, s.p, s.node, name); meant != nil {
-		return s.resolveService(ctx, meant[0])
-	}
+
 	warnings := ""
 	for _, q := range removedCandidates(name) {
 		found, warned := s.hasLines(ctx, q)

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
@@ -18,6 +19,8 @@ import (
 type Profiles interface {
 	// Flags say where the project is.
 	Flags() []cli.Flag
+	// Source returns what they say.
+	Source() compose.Source
 	// Create creates a service for one command. It returns nil if no inactive profile has a service with that name.
 	Create(ctx context.Context, node *client.Client, name string, noDeps bool) (*Temporary, error)
 }
@@ -37,10 +40,7 @@ type Temporary struct {
 func findRunnable(ctx context.Context, p *command.Program, node *client.Client, profiles Profiles, name string,
 	noDeps bool) (*Temporary, error) {
 	s, _, lookUpErr := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
-	isMissing := errdefs.IsNotFound(lookUpErr)
-	beginsOneID := lookUpErr == nil && s.ID != name && s.Spec.Name != name
-	beginsManyIDs := errdefs.IsInvalidArgument(lookUpErr)
-	if !isMissing && !beginsOneID && !beginsManyIDs {
+	if !mayBeShort(name, s, lookUpErr) {
 		return &Temporary{Service: s}, lookUpErr
 	}
 
@@ -48,17 +48,14 @@ func findRunnable(ctx context.Context, p *command.Program, node *client.Client, 
 	if made != nil || (err != nil && !errors.Is(err, ErrNoProject)) {
 		return made, err
 	}
-	if !isMissing {
+
+	s, lookUpErr = NamesHere(p, node).In(profiles.Source()).guessing().service(ctx, name)
+	if !errdefs.IsNotFound(lookUpErr) {
 		return &Temporary{Service: s}, lookUpErr
 	}
 
-	if meant := takeService(ctx, p, node, name); meant != "" {
-		s, err := findService(ctx, node, meant)
-		return &Temporary{Service: s}, err
-	}
-
 	missing := fmt.Errorf("no such service: %s; to run an image, use `meshswarm service create IMAGE`", name)
-	if meant, _ := servicesMeant(ctx, node, name); len(meant) == 0 && err != nil {
+	if err != nil && serviceHint(ctx, node, name) == "" {
 		return nil, fmt.Errorf("%w\nnote: %w", missing, err)
 	}
 	return nil, suggestService(ctx, node, name, missing)

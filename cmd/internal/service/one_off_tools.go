@@ -38,7 +38,7 @@ func runTool(
 	if err != nil {
 		return err
 	}
-	s, err := findService(ctx, node, task.ServiceID)
+	s, _, err := node.ServiceInspectWithRaw(ctx, task.ServiceID, swarm.ServiceInspectOptions{})
 	if err != nil {
 		return err
 	}

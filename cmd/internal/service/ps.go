@@ -52,7 +52,7 @@ const (
 )
 
 // servicesTasks prints the tasks of the services that exist, and returns an error for the names that do not. With
-// loose, a name may also be a stack, or a service's name in its Compose file (see servicesMeant).
+// loose, a name may also be a stack, or a short name outside its project.
 func servicesTasks(
 	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags, names []string, loose bool,
 ) error {
@@ -100,25 +100,38 @@ func findServices(
 	}
 	for _, name := range names {
 		id, err := matchService(name, withID, withName, func() bool {
-			meant, _ := servicesMeant(ctx, node, name)
-			return len(meant) > 0
+			return serviceHint(ctx, node, name) != ""
 		})
+		found := []string{id}
 		if _, none := errors.AsType[*noSuchServiceError](err); none {
-			if loose {
-				if meant := takeServices(ctx, p, node, name); meant != nil {
-					ids = append(ids, meant...) // the filter takes names, too
-					continue
-				}
-			}
-			err = suggestService(ctx, node, name, err)
+			found, err = findByComposeName(ctx, p, node, name, loose) // the filter takes names, too
 		}
 		if err != nil {
 			missing = append(missing, err)
 			continue
 		}
-		ids = append(ids, id)
+		ids = append(ids, found...)
 	}
 	return ids, missing, nil
+}
+
+// findByComposeName returns the service that a short name means, or with loose the services of a stack.
+func findByComposeName(
+	ctx context.Context, p *command.Program, node *client.Client, name string, loose bool,
+) ([]string, error) {
+	names := NamesHere(p, node)
+	if loose {
+		if members, isStack := readStacks(ctx, node)[name]; isStack {
+			return members, nil
+		}
+		names = names.guessing()
+	}
+
+	full, err := names.expand(ctx, name)
+	if full == "" && err == nil {
+		err = suggestService(ctx, node, name, &noSuchServiceError{"no such service: " + name})
+	}
+	return []string{full}, err
 }
 
 // serviceFilters returns the options that list the services whose IDs or names begin with one of names.
@@ -131,7 +144,7 @@ func serviceFilters(names []string) (byID, byName swarm.ServiceListOptions) {
 	return byID, byName
 }
 
-// matchService returns the ID of a service. A name as in Compose (servicesMeant) is not the beginning of an ID.
+// matchService returns the ID of a service. A stack's name or a short name is not the beginning of an ID.
 func matchService(name string, withID, withName []swarm.Service, isComposeName func() bool) (string, error) {
 	for _, s := range withID {
 		if s.ID == name {

@@ -36,7 +36,7 @@ func rebalanceCommand(p *command.Program) *cli.Command {
 }
 
 func rebalance(ctx context.Context, p *command.Program, node *client.Client, name string, detach, quiet bool) error {
-	service, err := findService(ctx, node, name)
+	service, err := NamesHere(p, node).service(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func restartCommand(p *command.Program) *cli.Command {
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			for _, name := range c.Args().Slice() {
-				service, err := findService(c.Context, node, name)
+				service, err := NamesHere(p, node).service(c.Context, name)
 				if err != nil {
 					return err
 				}

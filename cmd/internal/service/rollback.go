@@ -36,7 +36,7 @@ func rollbackCommand(p *command.Program) *cli.Command {
 
 // rollBack asks the swarm to restore a service's previous spec, and waits for the result unless detach is set.
 func rollBack(ctx context.Context, p *command.Program, node *client.Client, name string, detach, quiet bool) error {
-	service, err := findService(ctx, node, name)
+	service, err := NamesHere(p, node).service(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ func runCommand(p *command.Program) *cli.Command {
 		Description: "It exits with the job's exit code. Ctrl-C stops the output, but the job keeps running.",
 		Flags:       []cli.Flag{flags.Bool(&detach, "detach,d", "Do not wait for the run")},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
-			service, err := findService(c.Context, node, c.Args().First())
+			service, err := NamesHere(p, node).service(c.Context, c.Args().First())
 			if err != nil {
 				return err
 			}

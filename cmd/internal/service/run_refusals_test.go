@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/egress"
@@ -96,6 +97,8 @@ func TestExplainDoesNotDenyTheMachinesRefusal(t *testing.T) {
 
 // profileP is a project whose service p is in an inactive profile.
 type profileP struct{ Profiles }
+
+func (profileP) Source() compose.Source { return compose.Source{} }
 
 func (profileP) Create(_ context.Context, _ *client.Client, name string, _ bool) (*Temporary, error) {
 	if name != "p" {

@@ -93,7 +93,7 @@ func scaleServices(ctx context.Context, p *command.Program, wanted []scaling, de
 }
 
 func scaleService(ctx context.Context, p *command.Program, node *client.Client, s scaling) error {
-	service, err := findService(ctx, node, s.service)
+	service, err := NamesHere(p, node).service(ctx, s.service)
 	if err != nil {
 		return err
 	}

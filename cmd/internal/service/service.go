@@ -116,7 +116,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	if err := checkMounts(p, Machine(p), o.mounts.Value()); err != nil {
 		return err
 	}
-	service, err := findService(c.Context, node, name)
+	service, err := NamesHere(p, node).service(c.Context, name)
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,11 @@ func removeCommand(p *command.Program) *cli.Command {
 		Name: "rm", Aliases: []string{"remove"}, Usage: "Delete services, and stop their tasks",
 		ArgsUsage: "SERVICE [SERVICE...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
-			return p.ForEachName(c.Args().Slice(), func(name string) error {
+			return p.ForEachName(c.Args().Slice(), func(typed string) error {
+				name, err := NamesHere(p, node).Full(c.Context, typed)
+				if err != nil {
+					return err
+				}
 				return suggestIfMissing(c.Context, node, name, node.ServiceRemove(c.Context, name))
 			})
 		}),

@@ -3,7 +3,6 @@ package service
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -60,23 +59,13 @@ func findTasks(
 	ctx, stop := p.ReadAhead(ctx, node, lookups...)
 	defer stop()
 
-	tasks, err := runningTasks(ctx, node, typed)
-	if _, isUnknown := errors.AsType[*noSuchServiceError](err); !isUnknown {
-		return tasks, typed, err
+	name, err := NamesHere(p, node).guessing().Full(ctx, typed)
+	if err != nil {
+		return nil, typed, err
 	}
 
-	// A dot begins the slot, or belongs to the name, as in laravel.test.
-	for end, c := range typed + "." {
-		if c != '.' {
-			continue
-		}
-		if meant := takeService(ctx, p, node, typed[:end]); meant != "" {
-			name = meant + typed[end:]
-			tasks, err = runningTasks(ctx, node, name)
-			return tasks, name, err
-		}
-	}
-	return nil, typed, err
+	tasks, err := runningTasks(ctx, node, name)
+	return tasks, name, err
 }
 
 // runningTasks finds the running tasks of a name, sorted by slot: all tasks of a service ("web"), one of them ("web.2",

@@ -52,13 +52,16 @@ func (f *Profiles) Flags() []cli.Flag {
 		flags.Bool(&f.o.auth, "with-registry-auth", "Give the node your login for the registry of such a service"))
 }
 
+// Source implements service.Profiles.
+func (f *Profiles) Source() compose.Source { return f.o.Source(f.p, "") }
+
 // Create implements service.Profiles.
 func (f *Profiles) Create(ctx context.Context, node *client.Client, name string, noDeps bool) (*service.Temporary,
 	error) {
 	if slices.Contains(f.o.Files, "-") {
 		return nil, errors.New("the standard input belongs to the command: name a Compose file")
 	}
-	inactive, err := compose.InactiveServices(ctx, f.o.Source(f.p, ""))
+	inactive, err := compose.InactiveServices(ctx, f.Source())
 	if err != nil && len(f.o.Files) == 0 {
 		return nil, fmt.Errorf("%w: %w", service.ErrNoProject, err)
 	} else if err != nil {
@@ -68,6 +71,12 @@ func (f *Profiles) Create(ctx context.Context, node *client.Client, name string,
 	if key == "" {
 		return nil, nil
 	}
+	if stackName == "" {
+		if stackName, err = service.NamesHere(f.p, node).In(f.Source()).Stack(ctx); err != nil {
+			return nil, err
+		}
+	}
+
 	f.o.profiles = append(f.o.profiles, inactive[key]...)
 	stack, err := f.load(ctx, node, stackName, key)
 	if err != nil {

@@ -53,7 +53,7 @@ func (o *logsOptions) run(c *cli.Context, p *command.Program, node *client.Clien
 	if !known {
 		return fmt.Errorf(`invalid value for --format: write "json", not %q`, o.format)
 	}
-	subject, err := findSubject(c.Context, node, c.Args().First())
+	subject, err := findSubject(c.Context, p, node, c.Args().First())
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/logs"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/spelling"
 	"github.com/meshswarm/meshswarm/state"
@@ -31,7 +33,7 @@ type directory struct {
 }
 
 // findSubject returns the site, service or stack that a name stands for, even a removed one whose records remain.
-func findSubject(ctx context.Context, node *client.Client, name string) (subject, error) {
+func findSubject(ctx context.Context, p *command.Program, node *client.Client, name string) (subject, error) {
 	own := api.New(node)
 	rights, err := own.Self(ctx)
 	if err != nil {
@@ -52,6 +54,12 @@ func findSubject(ctx context.Context, node *client.Client, name string) (subject
 		return subject{}, err
 	}
 	d.sites = slices.DeleteFunc(d.sites, func(s api.Site) bool { return s.ForTasks })
+	if found, exists := d.find(name); exists {
+		return found, nil
+	}
+	if name, err = service.NamesHere(p, node).Full(ctx, name); err != nil {
+		return subject{}, err
+	}
 	if found, exists := d.find(name); exists {
 		return found, nil
 	}
