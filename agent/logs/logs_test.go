@@ -88,8 +88,14 @@ func TestPosition(t *testing.T) {
 
 func TestSelects(t *testing.T) {
 	for want, queries := range map[bool][]Query{
-		true:  {{}, {Stack: "shop"}, {Service: "shop_web"}, {Service: "id1"}, {Task: "abc"}, {Deploy: 3}},
-		false: {{Stack: "sho"}, {Stack: "shop_web"}, {Stack: "blog", Service: "shop_web"}, {Service: "shop"}},
+		true: {
+			{}, {Stack: "shop"}, {Service: "shop_web"}, {Service: "id1"}, {Task: "abc"}, {Deploy: 3},
+			{Services: []string{"shop_db", "shop_web"}},
+		},
+		false: {
+			{Stack: "sho"}, {Stack: "shop_web"}, {Stack: "blog", Service: "shop_web"}, {Service: "shop"},
+			{Services: []string{"shop_db", "shop_worker"}},
+		},
 	} {
 		for _, q := range queries {
 			if q.Selects(web) != want {
@@ -116,7 +122,7 @@ func TestParseQueryRefuses(t *testing.T) {
 }
 
 func FuzzParseQuery(f *testing.F) {
-	f.Add("kind=requests&site=a.test&service=b&task=c&deploy=2&grep=a+b&ignore-case=1&tail=0&follow=true")
+	f.Add("kind=requests&site=a.test&service=b&services=d,e&task=c&deploy=2&grep=a+b&ignore-case=1&tail=0&follow=true")
 	f.Add("grep=a&before=1&after=2&since=0001-01-01T00:00:00Z&since=2026-05-01T12:00:00Z@node")
 	f.Add("since=2026-05-01T12:00:00.5Z&until=2026-05-02T12:00:00%2B02:00&tail=all")
 	f.Fuzz(func(t *testing.T, text string) {

@@ -12,7 +12,7 @@ import (
 )
 
 // Params are the names of a query's parameters.
-const Params = "kind service task site status deploy since until grep ignore-case before after tail follow"
+const Params = "kind service services task site status deploy since until grep ignore-case before after tail follow"
 
 // MaxGrep is the length of the longest text to search for, in bytes.
 const MaxGrep = 1024
@@ -27,7 +27,9 @@ type Query struct {
 	Stack string
 	// Service is a whole name or ID, and Task the beginning of an ID.
 	Service, Task, Site string
-	Deploy              int
+	// Services are the whole names of several services.
+	Services []string
+	Deploy   int
 	// StackID is compared with the one that was recorded. The manager sets it for a query with Deploy.
 	StackID *string
 	// Status is that of Requests, such as "502" or "5xx".
@@ -59,6 +61,8 @@ func (q *Query) Selects(s *Source) bool {
 		return false
 	case q.Service != "" && s.Service != q.Service && s.ServiceID != q.Service:
 		return false
+	case !q.HasAmongServices(s):
+		return false
 	case q.Site != "" && s.Site != q.Site:
 		return false
 	case !q.mayHaveStatus(s):
@@ -69,6 +73,11 @@ func (q *Query) Selects(s *Source) bool {
 		return false
 	}
 	return strings.HasPrefix(s.Task, q.Task)
+}
+
+// HasAmongServices reports whether a source passes Services.
+func (q *Query) HasAmongServices(s *Source) bool {
+	return len(q.Services) == 0 || slices.Contains(q.Services, s.Service)
 }
 
 // Overlaps reports whether the query wants any time from first to last.
@@ -110,6 +119,7 @@ func (q *Query) Values() url.Values {
 	}
 	set("kind", string(q.Kind), q.Kind != Tasks)
 	set("service", q.Service, q.Service != "")
+	set("services", strings.Join(q.Services, ","), len(q.Services) > 0)
 	set("task", q.Task, q.Task != "")
 	set("site", q.Site, q.Site != "")
 	set("status", q.Status, q.Status != "")
@@ -135,6 +145,9 @@ func ParseQuery(stack string, v url.Values) (q Query, err error) {
 	q = Query{
 		Kind: Kind(v.Get("kind")), Stack: stack, Service: v.Get("service"), Task: v.Get("task"), Site: v.Get("site"),
 		Grep: v.Get("grep"),
+	}
+	if v.Get("services") != "" {
+		q.Services = strings.Split(v.Get("services"), ",")
 	}
 	if q.Kind != Tasks && q.Kind != Requests {
 		return q, fmt.Errorf("kind: write %s, or leave it out for the output of tasks", Requests)

@@ -29,7 +29,8 @@ import (
 func SearchLogsCommand(p *command.Program) *cli.Command {
 	o := &searchOptions{oneStream: true}
 	return &cli.Command{
-		Name: "logs", Usage: "Show or search the logs of a stack, service or task", ArgsUsage: "STACK|SERVICE|TASK",
+		Name: "logs", Usage: "Show or search the logs of a stack, service or task",
+		ArgsUsage: "STACK|SERVICE|TASK [SERVICE...]",
 		Description: "The nodes keep the logs of ended tasks and removed services, by default for 30 days. All lines " +
 			"go to\nstandard output, ordered by time, and #12 after the node's name is the number of their deploy.\n" +
 			"SERVICE may be a name from a Compose file. TASK is an ID, or a name that `ps` prints, such as web.1.\n" +
@@ -42,10 +43,10 @@ func SearchLogsCommand(p *command.Program) *cli.Command {
 					return err
 				}
 				s := &logSearch{p: p, node: node, o: o, query: q}
-				return s.run(c.Context, c.Args().First())
+				return s.run(c.Context, c.Args().Slice())
 			}
 			if !o.all {
-				return p.OnNodeExactly(1, search)(c)
+				return p.OnNode(1, search)(c)
 			}
 			if c.Args().Present() {
 				return errors.New("--all shows every stack and service: leave out either --all or the name")
@@ -117,12 +118,17 @@ type logSearch struct {
 	slotWidth int
 }
 
-func (s *logSearch) run(ctx context.Context, name string) error {
-	if !s.o.all {
-		if err := s.resolve(ctx, name); err != nil {
-			return err
-		}
+func (s *logSearch) run(ctx context.Context, names []string) (err error) {
+	switch {
+	case len(names) == 1:
+		err = s.resolve(ctx, names[0])
+	case len(names) > 1:
+		err = s.resolveServices(ctx, names)
 	}
+	if err != nil {
+		return err
+	}
+
 	if s.oneOff || s.o.details {
 		return s.useDockersRoute(ctx)
 	}
@@ -141,11 +147,14 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 		Out: out, Err: s.p.Err, CursorFile: s.o.cursorFile, Endless: s.o.all,
 		PassOver: func() { s.p.PassOverManager(s.node) },
 		Format: func(to []byte, l logs.Line) []byte {
+			if !s.query.HasAmongServices(l.Source) { // a node ignores a parameter that it does not know
+				return to
+			}
 			found = true
 			return format(to, l)
 		},
 	}
-	err := printer.Print(ctx, api.New(s.node), s.query)
+	err = printer.Print(ctx, api.New(s.node), s.query)
 	if err == nil && !found && s.query.Deploy != 0 {
 		fmt.Fprintf(s.p.Err, "note: found no line of deploy %d: a service that a deploy leaves unchanged keeps its "+
 			"earlier number\n", s.query.Deploy)
@@ -225,6 +234,39 @@ func (s *logSearch) resolve(ctx context.Context, typed string) error {
 	}
 	fmt.Fprint(s.p.Err, warnings) // a node that is down may have the logs of a removed stack
 	return suggestLogSource(ctx, s.node, name, err)
+}
+
+// resolveServices narrows the query to several services.
+func (s *logSearch) resolveServices(ctx context.Context, names []string) error {
+	stacks := map[string]bool{}
+	for _, typed := range names {
+		name, err := NamesHere(s.p, s.node).guessing().Full(ctx, typed)
+		if err != nil {
+			return err
+		}
+
+		one := logSearch{p: s.p, node: s.node}
+		if err := one.resolve(ctx, name); err != nil {
+			return err
+		}
+		if one.query.Service == "" || one.query.Task != "" {
+			return fmt.Errorf("%s is no service: name one stack, one task, or any number of services", typed)
+		}
+
+		stacks[one.query.Stack] = true
+		s.query.Stack = one.query.Stack
+		s.query.Services = append(s.query.Services, one.query.Service)
+		s.names = append(s.names, one.names...)
+	}
+
+	if len(stacks) == 1 {
+		return nil
+	}
+	if s.query.Deploy != 0 {
+		return errors.New("each stack counts its own deploys: name only the services of one stack")
+	}
+	s.query.Stack = ""
+	return nil
 }
 
 func (s *logSearch) resolveService(ctx context.Context, name string) error {
