@@ -3,14 +3,15 @@ package stack
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // planNetworks checks external networks and creates missing ones. Existing networks are not changed, as with Docker.
@@ -24,9 +25,10 @@ func (plan *stackPlan) planNetworks(ctx context.Context) error {
 				return err
 			}
 		case n.External:
-		case there && n.Options.Internal != have.Internal:
-			return internalChangeError(n)
 		case there:
+			if err := checkNetworkUnchanged(n, have); err != nil {
+				return err
+			}
 			plan.add(planStep{do: doKeep, kind: "network", name: n.Name, why: networkDrift(n.Options, have)})
 		default:
 			plan.add(planStep{do: doCreate, kind: "network", name: n.Name, change: changeTo(networkRequest(n)),
@@ -70,35 +72,41 @@ func (plan *stackPlan) externalNetwork(ctx context.Context, name string) error {
 		"swarm with `meshswarm network create %[1]s`", name)
 }
 
-// internalChangeError refuses to keep a network that is open although the files close it, or the other way round.
-func internalChangeError(n compose.Network) error {
-	is := "is internal"
-	if n.Options.Internal {
-		is = "is not internal"
+// checkNetworkUnchanged refuses to keep a network whose isolation or subnets differ from the files.
+func checkNetworkUnchanged(n compose.Network, have network.Summary) error {
+	var differs string
+	switch subnet := missingSubnet(n.Options, have); {
+	case have.Internal && !n.Options.Internal:
+		differs = "is internal"
+	case !have.Internal && n.Options.Internal:
+		differs = "is not internal"
+	case subnet != "":
+		differs = "does not have the subnet " + subnet
+	default:
+		return nil
 	}
 
 	return fmt.Errorf("network %s %s, unlike in the files, and cannot be changed: give %s another name under the "+
 		"top-level networks, such as `name: %[1]s-2`, which moves the services to a new network\nnothing was changed",
-		n.Name, is, n.Key)
+		n.Name, differs, n.Key)
 }
 
-// networkDrift says how an existing network differs from the files. It cannot be changed while services use it.
-func networkDrift(want network.CreateOptions, have network.Summary) string {
-	var differs []string
-	if want.Attachable != have.Attachable {
-		differs = append(differs, "attachable")
-	}
-	if want.IPAM != nil {
-		for _, c := range want.IPAM.Config {
-			if c.Subnet != "" && !slices.ContainsFunc(have.IPAM.Config,
-				func(h network.IPAMConfig) bool { return h.Subnet == c.Subnet }) {
-				differs = append(differs, "subnet")
-			}
+// missingSubnet returns a subnet of the files that a network lacks, or "".
+func missingSubnet(want network.CreateOptions, have network.Summary) string {
+	for _, c := range pointer.Value(want.IPAM).Config {
+		subnet, err := netip.ParsePrefix(c.Subnet)
+		isStored := func(h network.IPAMConfig) bool { return h.Subnet == subnet.Masked().String() }
+		if err == nil && !slices.ContainsFunc(have.IPAM.Config, isStored) {
+			return c.Subnet
 		}
 	}
-	if len(differs) == 0 {
+	return ""
+}
+
+// networkDrift says how an existing network differs from the files in what does not affect the services.
+func networkDrift(want network.CreateOptions, have network.Summary) string {
+	if want.Attachable == have.Attachable {
 		return ""
 	}
-	return fmt.Sprintf("it stays as it is, although the files differ in %s: remove the stack first to change a network",
-		strings.Join(differs, " and "))
+	return "it stays as it is, although the files differ in attachable: remove the stack first to change a network"
 }

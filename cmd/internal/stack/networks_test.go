@@ -29,3 +29,21 @@ func TestExistingNetworkHasToBeAsInternalAsInTheFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestExistingNetworkHasToHaveTheSubnetsOfTheFiles(t *testing.T) {
+	have := network.IPAM{Config: []network.IPAMConfig{{Subnet: "10.1.0.0/24"}, {Subnet: "fd00:a::/64"}}}
+	for subnet, isRefused := range map[string]bool{
+		"": false, "10.1.0.0/24": false, "10.1.0.1/24": false, "FD00:A:0::/64": false,
+		"10.2.0.0/24": true, "10.1.0.0/16": true,
+	} {
+		back := compose.Network{Key: "back", Name: "s_back"}
+		back.Options.IPAM = &network.IPAM{Config: []network.IPAMConfig{{Subnet: subnet}}}
+		plan := planOver(t, &compose.Stack{Networks: []compose.Network{back}}, "")
+		plan.have.networks = map[string]network.Summary{"s_back": {IPAM: have}}
+
+		err := plan.planNetworks(t.Context())
+		if (err != nil) != isRefused || (isRefused && !strings.Contains(err.Error(), "have the subnet "+subnet)) {
+			t.Errorf("subnet %q: got %v, want a refusal: %t", subnet, err, isRefused)
+		}
+	}
+}
