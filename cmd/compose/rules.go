@@ -108,11 +108,15 @@ func withoutEndpoint(clear func(*swarm.EndpointSpec)) func(*serviceSpec, *contai
 	}
 }
 
+// withoutMounts also removes the seeds of volumes, which would be an error of their own.
 func withoutMounts(tmpfs bool) func(*serviceSpec, *containerSpec) {
 	return func(_ *serviceSpec, c *containerSpec) {
 		c.Mounts = slices.DeleteFunc(slices.Clone(c.Mounts), func(m mount.Mount) bool {
 			return !tmpfs || m.Type == mount.TypeTmpfs
 		})
+		if !tmpfs {
+			c.Secrets = slices.DeleteFunc(slices.Clone(c.Secrets), state.IsSeed)
+		}
 	}
 }
 
