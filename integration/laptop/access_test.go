@@ -173,7 +173,7 @@ func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
 func testContexts(t *testing.T, laptop, server *lab.Host) {
 	wantText(t, laptop.Must(t, "meshswarm context ls"), "node1 *", "ssh://ada@node1, ssh://ada@node2, ssh://ada@node3")
 	for script, want := range map[string]string{
-		"meshswarm node update --label-add a=b node2 2>&1 >/dev/null":          "swarm: node1\n",
+		"meshswarm node update --label-add a=b node2 2>&1 >/dev/null":          "",
 		"meshswarm -c node1 node update --label-add a=c node2 2>&1 >/dev/null": "",
 		"meshswarm node ls 2>&1 >/dev/null":                                    "",
 		"grep -rs currentContext .docker || true":                              "",

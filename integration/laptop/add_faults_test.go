@@ -23,7 +23,7 @@ func refusal(t *testing.T, laptop *lab.Host, script, want string) {
 	out, err := laptop.Run(script)
 	var said []string
 	for line := range strings.Lines(out) {
-		if !strings.Contains(line, ": sending the binary") && !strings.HasPrefix(line, "swarm: ") {
+		if !strings.Contains(line, ": sending the binary") {
 			said = append(said, line)
 		}
 	}

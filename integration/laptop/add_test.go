@@ -129,7 +129,7 @@ func TestFromLaptop(t *testing.T) {
 	}
 	again := laptop.Must(t, strings.Replace(add, "--sudo", "--sudo --role manager", 1))
 	wantLogins(t, 2, servers...)
-	wantText(t, again, "swarm: node1\n", "node2: note: it keeps its role")
+	wantText(t, again, "node2: note: it keeps its role")
 	if strings.Count(again, "was already") != 3 || strings.Contains(again, "sending") {
 		t.Errorf("the same command again:\n%s", again)
 	}
@@ -157,7 +157,7 @@ func TestFromLaptop(t *testing.T) {
 	write(t, laptop, "shop/Dockerfile", "FROM scratch\nCOPY web /web\nCMD [\"/web\"]\n")
 	write(t, laptop, "shop/compose.yaml", shop)
 	before := servers[0].Logins()
-	wantText(t, laptop.Must(t, "cd shop; meshswarm deploy --build --wait shop"), "swarm: node1\n")
+	laptop.Must(t, "cd shop; meshswarm deploy --build --wait shop")
 	wantSharedLogin(t, before, servers[0])
 	laptop.Must(t, "meshswarm web ca >ca.pem")
 	// The site answers at a worker, and from the task behind the NAT, too.

@@ -38,7 +38,7 @@ type currentSwarm struct {
 }
 
 // nodeCommands never use the current swarm, because they are about one node. readingCommands are the last words of the
-// commands that change nothing. Any other command prints the swarm's name.
+// commands that change nothing. Any other command may print the swarm's name.
 const (
 	nodeCommands = ",down,leave,uninstall,boot,restore,lab,enroll,dial-stdio,swarm init,swarm join,swarm leave," +
 		"swarm unlock,"
@@ -107,14 +107,32 @@ func (p *Program) UseContext(name string) (err error) {
 	return nil
 }
 
-// AnnounceSwarm tells the user once which swarm a command changes, if they have not named it themselves. Client does
-// that, too.
+// AnnounceSwarm tells the user once which swarm a command changes, if there are several and they have named none.
+// Client does that, too.
 func (p *Program) AnnounceSwarm() {
 	name := p.ContextName()
 	namedByUser := p.Context != "" || name == os.Getenv(ContextEnv)
-	if name != "" && p.current.changes && !namedByUser {
-		p.current.announce.Do(func() { fmt.Fprintln(p.Err, "swarm:", name) })
+	if name == "" || !p.current.changes || namedByUser {
+		return
 	}
+
+	p.current.announce.Do(func() {
+		if hasOtherSwarms(name) {
+			fmt.Fprintln(p.Err, "swarm:", name)
+		}
+	})
+}
+
+// hasOtherSwarms reports whether another context may lead to a swarm. A local engine's, such as Docker Desktop's,
+// does not.
+func hasOtherSwarms(current string) bool {
+	all, err := ContextStore().List()
+	return err != nil || slices.ContainsFunc(all, func(meta store.Metadata) bool {
+		c, _ := ReadContext(meta.Name) // a damaged one leads nowhere
+		host := c.Endpoints[access.DockerEndpoint].Host
+		isRemote := strings.HasPrefix(host, "ssh://") || strings.HasPrefix(host, "tcp://")
+		return meta.Name != current && isRemote
+	})
 }
 
 // HasSwarm reports whether commands have a node to talk to, whether or not it answers.
