@@ -22,6 +22,8 @@ type MachineRule struct {
 	Hosts []string
 	// List opens what it allows, unless it is nil.
 	List *egress.List
+	// Version is the version of its service that the task runs.
+	Version uint64
 }
 
 // machineRule is a MachineRule for this machine.

@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/state/egress"
 )
 
-// machineMemory is how long the use of a machine's port is reported, unless a task still has the port open.
+// machineMemory is how long the use of a machine's port is reported once its service has changed or left the node.
 const machineMemory = 10 * time.Minute
 
 // RecordMachine records a destination for which CheckMachine has not returned MachineAllowed.
@@ -18,6 +18,7 @@ func (f *Filter) RecordMachine(protocol string, d Destination, verdict MachineVe
 	r := refusal{target: f.target(d), names: f.learned.use(d.To.Addr())}
 	r.Host, r.Port, r.Protocol = r.target.Addr.String(), d.To.Port(), protocol
 	r.Machine = true
+	r.version = f.machine.Load().Version
 	r.StillOpen = verdict == MachineStillOpen
 
 	if f.isBuild {
@@ -56,8 +57,10 @@ func (w *Firewall) SettleMachine(newest map[string]MachineRule) {
 		compiled := compileRule(rule)
 
 		for _, r := range records {
-			stays := time.Since(r.Last) < machineMemory
-			if r.StillOpen && hasTask { // a pool connects once, and a job once a night
+			// A pool connects once, and a job once a night, so silence proves nothing.
+			isDeployed := hasTask && r.version >= rule.Version
+			stays := isDeployed || time.Since(r.Last) < machineMemory
+			if r.StillOpen && hasTask {
 				stays = !rule.Closed
 			}
 

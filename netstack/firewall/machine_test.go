@@ -100,7 +100,7 @@ func TestSitesSeeTheTask(t *testing.T) {
 }
 
 func TestMachineRecordsAreSettled(t *testing.T) {
-	closed := MachineRule{Closed: true}
+	closed, next := MachineRule{Closed: true, Version: 3}, MachineRule{Closed: true, Version: 4}
 	for name, c := range map[string]struct {
 		verdict MachineVerdict
 		newest  *MachineRule
@@ -109,7 +109,10 @@ func TestMachineRecordsAreSettled(t *testing.T) {
 	}{
 		"refused":                {verdict: MachineRefused, newest: &closed, stays: true},
 		"the task is gone":       {verdict: MachineRefused, stays: true},
-		"refused long ago":       {verdict: MachineRefused, newest: &closed, age: time.Hour},
+		"refused long ago":       {verdict: MachineRefused, newest: &closed, age: 24 * time.Hour, stays: true},
+		"deployed since":         {verdict: MachineRefused, newest: &next, age: time.Hour},
+		"undone just now":        {verdict: MachineRefused, newest: &next, stays: true},
+		"moved long ago":         {verdict: MachineRefused, age: time.Hour},
 		"the line was added":     {verdict: MachineRefused, newest: &MachineRule{Hosts: []string{"172.17.0.1"}}},
 		"a pool that is open":    {verdict: MachineStillOpen, newest: &MachineRule{}, age: time.Hour, stays: true},
 		"closed since":           {verdict: MachineStillOpen, newest: &closed},
@@ -118,7 +121,7 @@ func TestMachineRecordsAreSettled(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Test(t, func(t *testing.T) {
 				w := testFirewall()
-				w.Open(Task{ServiceID: "s"}).RecordMachine("tcp", to("172.17.0.1:5432"), c.verdict)
+				w.Open(Task{ServiceID: "s", Machine: closed}).RecordMachine("tcp", to("172.17.0.1:5432"), c.verdict)
 				w.ForgetAllowed("s", nil)
 				newest := map[string]MachineRule{}
 				if c.newest != nil {

@@ -46,6 +46,8 @@ type refusal struct {
 	Refusal
 	target egress.Target
 	names  *[]string // learned for a port of the machine
+	// version is the newest MachineRule.Version with which a task has used that port.
+	version uint64
 }
 
 // Refusals returns what was refused to a service's tasks since this agent has started, the newest first. w may be nil.
@@ -103,6 +105,7 @@ func (all *refusals) add(service string, r refusal) {
 	})
 	if i >= 0 {
 		r.Count = list[i].Count
+		r.version = max(r.version, list[i].version)
 		list = slices.Delete(list, i, i+1)
 	}
 	r.Count++

@@ -38,11 +38,10 @@ type egressLists struct {
 type assignedList struct {
 	labels map[string]string
 	list   *egress.List
-	// rule follows from machine and list. service and version are those of the task.
+	// rule follows from machine and list. service is the task's.
 	machine state.TaskMachine
 	rule    firewall.MachineRule
 	service string
-	version uint64
 }
 
 func newEgressLists(w *firewall.Firewall, dir func(task string) string, log *slog.Logger) *egressLists {
@@ -79,7 +78,7 @@ func (e *egressLists) assign(a state.Assignments) {
 		list := egress.In(t.ServiceLabels)
 		next[id] = assignedList{
 			labels: t.ServiceLabels, list: list, machine: t.Machine, rule: machineRuleOf(t, list),
-			service: t.Task.ServiceID, version: t.Task.ServiceVersion(),
+			service: t.Task.ServiceID,
 		}
 		if f := e.filters[id]; f != nil {
 			f.SetMachine(next[id].rule)

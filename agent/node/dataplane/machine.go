@@ -14,7 +14,7 @@ import (
 
 // machineRuleOf returns which ports of this machine a task reaches. list is the task's egress list.
 func machineRuleOf(t state.AssignedTask, list *egress.List) firewall.MachineRule {
-	rule := firewall.MachineRule{List: list}
+	rule := firewall.MachineRule{List: list, Version: t.Task.ServiceVersion()}
 	spec := t.Spec.ContainerSpec
 	if spec != nil {
 		rule.Hosts = egress.HostAddresses(spec.Hosts)
@@ -44,10 +44,10 @@ func firewallService(t state.AssignedTask) string {
 // settleMachine makes the firewall forget the ports of the machine that the services' newest tasks have dealt with.
 func (e *egressLists) settleMachine() {
 	e.mu.Lock()
-	rules, versions := map[string]firewall.MachineRule{}, map[string]uint64{}
+	rules := map[string]firewall.MachineRule{}
 	for _, a := range e.assigned {
-		if a.service != "" && a.version >= versions[a.service] {
-			rules[a.service], versions[a.service] = a.rule, a.version
+		if a.service != "" && a.rule.Version >= rules[a.service].Version {
+			rules[a.service] = a.rule
 		}
 	}
 	e.mu.Unlock()
