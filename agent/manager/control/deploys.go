@@ -145,6 +145,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 			history = append(history, found)
 			ops = append(ops, state.Op{Action: state.Create, Object: found})
 		}
+		noteClosing(v, d)
 		ops = slices.Concat(ops, b.appendDeploy(v, history, d), starts)
 		withdraw = b.audit.expect(d, by)
 		p = deploy.Progress(d, nil, 0)

@@ -3,6 +3,7 @@ package control
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -85,6 +86,32 @@ func onlyRestarts(s, old *state.Service) bool {
 	restarted := old.Revision()
 	restarted.SpecVersion, restarted.Spec.ForceUpdate = s.SpecVersion, s.Spec.TaskTemplate.ForceUpdate
 	return state.SameJSON(restarted, s.Revision())
+}
+
+// noteClosing tells the user which services a new deploy cuts off from their machines. The nodes may never have seen
+// them use a port that they need, such as a mail relay's.
+func noteClosing(v state.View, d *state.Deploy) {
+	if d.Restores != 0 {
+		return
+	}
+
+	var names []string
+	for i := range d.Services {
+		spec := &d.Services[i].Spec
+		namesMachine := slices.Contains(machineEntries(spec), egress.HostEntry(egress.HostGateway))
+		staysOpen := namesMachine || state.OwnNetworkOf(&spec.TaskTemplate) == "host"
+		if isStillOpen(v.ServiceByName(spec.Name)) && !staysOpen {
+			names = append(names, spec.Name)
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+
+	remedy := api.MachineRemedy(&v.ServiceByName(names[0]).Spec, d.Run.Scope != nil)
+	text := fmt.Sprintf("note: if a service needs a port of its own machine, such as a mail relay's, %s. This deploy "+
+		"closes those ports for %s", remedy, strings.Join(names, ", "))
+	deploy.Say(d, state.DeployMessage{Note: true, Text: text})
 }
 
 // closeMachines gives the services of a deploy that has succeeded their final rules, also those that it has not

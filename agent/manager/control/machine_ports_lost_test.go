@@ -1,6 +1,8 @@
 package control
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -52,6 +54,30 @@ func TestUpdateAndRollbackLeaveUsedPortsOpen(t *testing.T) {
 		w.deployAndSettle("web=app:1 host=host-gateway")
 		w.wantMachine("with the line", machineClosed, "host host-gateway")
 	})
+}
+
+func TestDeploySaysThatItClosesAMachine(t *testing.T) {
+	for services, want := range map[string]bool{"web=app:2": true, "web=app:2 host=host-gateway": false} {
+		bubbletest.Test(t, func(t *testing.T) {
+			const usesPort = false
+			w := newUpgradedWorld(t, usesPort)
+			saysSo := func(services string) bool {
+				p, err := w.submit(services)
+				w.must(err)
+				w.settle()
+				return slices.ContainsFunc(p.Messages, func(m state.DeployMessage) bool {
+					return strings.Contains(m.Text, egress.MachineLine) && strings.HasSuffix(m.Text, "ports for web")
+				})
+			}
+
+			if got := saysSo(services); got != want {
+				t.Errorf("%s: the deploy has a note: %t, want %t", services, got, want)
+			}
+			if saysSo("web=app:3") {
+				t.Errorf("after %s, the next deploy has the note too", services)
+			}
+		})
+	}
 }
 
 func TestOpensPort(t *testing.T) {
