@@ -145,7 +145,6 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 			history = append(history, found)
 			ops = append(ops, state.Op{Action: state.Create, Object: found})
 		}
-		noteClosing(v, d)
 		ops = slices.Concat(ops, b.appendDeploy(v, history, d), starts)
 		withdraw = b.audit.expect(d, by)
 		p = deploy.Progress(d, nil, 0)
@@ -230,6 +229,7 @@ func checkEntry(stack string, services []state.DeployedService) error {
 // appendDeploy numbers a deploy, and returns the ops that add it to a history and delete what is too old.
 func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.Deploy) []state.Op {
 	noteSecrets(v, d)
+	noteClosing(v, d)
 	for i := range d.Services {
 		sortPorts(&d.Services[i].Spec)
 	}
