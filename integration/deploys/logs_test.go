@@ -65,6 +65,8 @@ func TestLogsOutliveTasks(t *testing.T) {
 	lines("logs shop --since yesterday --deploy 1 --grep failed", first)
 	lines("logs shop --no-task-ids --deploy 1 --tail 9", `shop_web.pre_start@node2#1    \| migrated\n(.* 1\.\n){2}`)
 	lines("logs --raw --grep serving shop_eu", `(serving 1\.\n){2}`)
+	lines("logs --raw --grep serving --tail 2 shop_web shop_eu_web", `serving 11\.\nserving 1\.\n`)
+	expect(t, l, "", "logs web", 1, "this project has several stacks") // both were deployed from this directory
 	var served string
 	for version := 1; version <= 11; version++ {
 		served += fmt.Sprintf(`serving %d\.\n`, version)
