@@ -59,6 +59,12 @@ func Bool(p *bool, names, usage string) cli.Flag {
 	return &cli.BoolFlag{Name: long, Aliases: short, Usage: usage, Destination: p, Value: *p}
 }
 
+// Given declares a flag that needs no value, and counts only if it is given. Its help shows no default.
+func Given(p *bool, names, usage string) cli.Flag {
+	long, short := split(names)
+	return &cli.BoolFlag{Name: long, Aliases: short, Usage: usage, Destination: p, Value: *p, DisableDefaultText: true}
+}
+
 // Uint declares a flag for a number without a sign.
 func Uint(p *uint64, names, usage string) cli.Flag {
 	long, short := split(names)
@@ -132,7 +138,7 @@ func Help(f cli.Flag) string {
 	}
 	kind, def := Kind(f)
 	text := d.GetUsage()
-	if def != "" {
+	if b, isBool := f.(*cli.BoolFlag); def != "" && !(isBool && b.DisableDefaultText) {
 		text += " (default " + def + ")"
 	}
 	names := f.Names()
