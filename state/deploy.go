@@ -45,6 +45,8 @@ type Deploy struct {
 	User    string `json:"User,omitempty"`
 	// Origin is a hash of the machine and directory that the files came from.
 	Origin string `json:"Origin,omitempty"`
+	// Commit is the Git commit of that directory, abbreviated. It ends in "-dirty" if tracked files were edited.
+	Commit string `json:"Commit,omitempty"`
 	// Restores is the Number of the deploy that a rollback returns to. Found is set for what ran before the first
 	// deploy that was recorded.
 	Restores int  `json:"Restores,omitempty"`

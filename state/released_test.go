@@ -15,7 +15,9 @@ import (
 // level: "service Spec.Shield": "agent/manager/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
 var unreleased = map[string]string{
-	"deploy Record.Paths": "agent/manager/control drops it without feature.CheckoutFiles",
+	"deploy Commit":        "agent/manager/control drops it without feature.StackInputs",
+	"deploy Record.Inputs": "agent/manager/control drops it without feature.StackInputs",
+	"deploy Record.Paths":  "agent/manager/control drops it without feature.CheckoutFiles",
 
 	"cluster Backups.Upgraded":  "agent/manager sets it together with feature.AllPaths",
 	"node MachinePaths.Counted": "agent/node/facts reports it with feature.AllPaths",

@@ -12,6 +12,26 @@ type StackRecord struct {
 	Noted []string `json:"Noted,omitempty"`
 	// Paths has what each project path has become, by a name such as ./data. A path stays after its last mount is gone.
 	Paths map[string]PathRecord `json:"Paths,omitempty"`
+	// Inputs is nil until a deploy has recorded them.
+	Inputs *StackInputs `json:"Inputs,omitempty"`
+}
+
+// StackInputs says where a deploy's settings came from. Paths have slashes, and are relative to the project's directory
+// unless the user has named an absolute one outside it.
+type StackInputs struct {
+	// Dir is the project's directory, if it was below the working directory.
+	Dir string `json:"Dir,omitempty"`
+	// Files are the Compose files and EnvFiles the env files that were named. Those found by default are not listed.
+	Files    []string `json:"Files,omitempty"`
+	EnvFiles []string `json:"EnvFiles,omitempty"`
+	// FilesFromEnv is set if Files were named by COMPOSE_FILE in an env file.
+	FilesFromEnv bool `json:"FilesFromEnv,omitempty"`
+	// ByDeployer is set if a deployer has chosen these files.
+	ByDeployer bool `json:"ByDeployer,omitempty"`
+	// Variables has the env file that each variable came from, in the checkout Origin (Deploy.Origin). Variables from
+	// the shell or a pipe are not listed.
+	Variables map[string]string `json:"Variables,omitempty"`
+	Origin    string            `json:"Origin,omitempty"`
 }
 
 // PathRecord is what a project path has become.

@@ -41,6 +41,8 @@ type DeployRequest struct {
 	Unused   []state.DeployStep      `json:"Unused,omitempty"`
 	// Record replaces the stack's record, unless it is nil or has older defaults.
 	Record *state.StackRecord `json:"Record,omitempty"`
+	// Commit is dropped if it is not a Git commit.
+	Commit string `json:"Commit,omitempty"`
 	// Partial is set if the user has named the services. The others of a stopped stack then stay stopped.
 	Partial bool `json:"Partial,omitempty"`
 	// ClosesPorts is set if the user accepts LostPorts.
@@ -53,6 +55,7 @@ type DeployRequest struct {
 func (r DeployRequest) Deploy(stack string) *state.Deploy {
 	return &state.Deploy{
 		Stack: stack, Origin: r.Origin, Restores: r.Restores, Safe: r.Safe, Record: r.Record, Services: r.Services,
+		Commit: r.Commit,
 		Run: &state.DeployRun{
 			Phase: state.PhaseQueued, Listed: r.Listed, Prune: r.Prune, Remove: r.Remove, Unused: r.Unused,
 		},

@@ -11,6 +11,7 @@ var table = []*Feature{
 	FixedAddresses,
 	GuardedPorts,
 	LastingClaims,
+	StackInputs,
 	StoreLosses,
 	UnnamedInUpdates,
 }
@@ -33,6 +34,9 @@ var GuardedPorts = &Feature{Since: 8, name: "the explicit address 0.0.0.0", inst
 // LastingClaims is reached once no leader can come that forgets claims with the history of tasks. Until then, each new
 // leader writes the missing ones.
 var LastingClaims = &Feature{Since: 8, name: "a claim that outlasts its tasks"}
+
+// StackInputs is the record of the files, the variables and the Git commit that a stack is deployed from.
+var StackInputs = &Feature{Since: 8, name: "the record of a stack's files"}
 
 // StoreLosses is the record that an off-site store has lost data, or that a volume has failed its rehearsal.
 var StoreLosses = &Feature{Since: 8, name: "the record of what an off-site store has lost"}

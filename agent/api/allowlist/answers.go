@@ -37,7 +37,7 @@ const Egress List = `List PublicOnly OnHold Refused{Host Addr Private Port Proto
 // The lists for what commands print as JSON.
 const (
 	// DeployRow is a row of `stack history`.
-	DeployRow List = `Number Time User Outcome Images Notes:t Changes =Reasons`
+	DeployRow List = `Number Time User Outcome Images Notes:t Changes Commit =Reasons`
 	// Finding is one of `doctor`, which looks at machines, and never at services.
 	Finding List = `Node Check State Found Fix`
 )
@@ -128,7 +128,7 @@ const (
 		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Rate Wildcard Guards{*}
 		ForTasks OpenProblem:t =Reasons`
 
-	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
+	deployFields = `Stack Number CreatedAt User Commit Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
 		Services{Once Spec{Name TaskTemplate{` + taskSpecFields + `}}}`
 

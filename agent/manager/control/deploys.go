@@ -100,6 +100,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 		req := req
 		req.Services = slices.Clone(req.Services)
 		req.Record = b.withAllowedPaths(v, stack, req.Record)
+		req.Commit = allowedCommit(v, req.Commit)
 		d := req.Deploy(stack)
 		kept, err := b.keepStackProtection(v, d)
 		if err != nil {

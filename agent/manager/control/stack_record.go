@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/feature"
@@ -27,16 +28,19 @@ func checkRecord(record *state.StackRecord) error {
 	return nil
 }
 
-// withAllowedPaths returns a record, which may be nil, with the project paths that the swarm stores of it. A command of
-// 0.7 sends none, and keeps the stored ones. A deployer cannot name a new path of the nodes, which an admin's next
-// deploy would mount.
+// withAllowedPaths returns a record, which may be nil, with the project paths and inputs that the swarm stores of it. A
+// command of 0.7 sends none, and keeps the stored ones. A deployer cannot name a new path of the nodes, which an
+// admin's next deploy would mount.
 func (b *Backend) withAllowedPaths(v state.View, stack string, sent *state.StackRecord) *state.StackRecord {
 	if sent == nil {
 		return nil
 	}
 
 	record := *sent
-	stored := pointer.Value(stackdefaults.RecordOf(v.Deploys(stack))).Paths
+	last := pointer.Value(stackdefaults.RecordOf(v.Deploys(stack)))
+	record.Inputs = b.allowedInputs(v, sent.Inputs, last.Inputs)
+
+	stored := last.Paths
 	switch {
 	case !feature.CheckoutFiles.At(v.Level()):
 		record.Paths = nil
@@ -49,6 +53,34 @@ func (b *Backend) withAllowedPaths(v state.View, stack string, sent *state.Stack
 		})
 	}
 	return &record
+}
+
+// allowedInputs marks the files that a deployer has chosen. An admin's next deploy would otherwise read them on the
+// admin's machine, and might put another stack's passwords where the deployer can see them.
+func (b *Backend) allowedInputs(v state.View, sent, stored *state.StackInputs) *state.StackInputs {
+	switch {
+	case !feature.StackInputs.At(v.Level()):
+		return nil
+	case sent == nil:
+		return stored
+	case b.scope == nil:
+		return sent
+	}
+
+	next, last := *sent, pointer.Value(stored)
+	hasSameFiles := slices.Equal(next.Files, last.Files) && slices.Equal(next.EnvFiles, last.EnvFiles)
+	next.ByDeployer = last.ByDeployer || !hasSameFiles || next.Dir != last.Dir
+	return &next
+}
+
+var gitCommit = lazyregexp.New(`^[0-9a-f]{4,64}(-dirty)?$`)
+
+// allowedCommit returns what the swarm stores of a deploy's Git commit. Viewers see it, so it must not be free text.
+func allowedCommit(v state.View, sent string) string {
+	if !feature.StackInputs.At(v.Level()) || !gitCommit.MatchString(sent) {
+		return ""
+	}
+	return sent
 }
 
 // nextRecord returns a stack's record after a deploy. A deploy cannot undo the record: not if its client sends none,

@@ -61,6 +61,49 @@ func TestRecordOfPaths(t *testing.T) {
 	}
 }
 
+func TestRecordOfInputs(t *testing.T) {
+	type inputs = state.StackInputs
+	staging := &inputs{EnvFiles: []string{"staging.env"}}
+	production := &inputs{EnvFiles: []string{"production.env"}}
+	marked := &inputs{EnvFiles: production.EnvFiles, ByDeployer: true}
+
+	for name, c := range map[string]struct {
+		level              int
+		scope              *state.Scope
+		stored, sent, want *inputs
+	}{
+		"an admin":                    {state.Level, nil, marked, production, production},
+		"a deployer keeps the files":  {state.Level, &state.Scope{}, staging, staging, staging},
+		"a deployer names others":     {state.Level, &state.Scope{}, staging, production, marked},
+		"a deployer names them again": {state.Level, &state.Scope{}, marked, production, marked},
+		"a command without inputs":    {state.Level, nil, staging, nil, staging},
+		"during an upgrade":           {state.Oldest, nil, nil, staging, nil},
+	} {
+		v := viewOf(t, &state.Cluster{ID: "c", Level: c.level},
+			&state.Deploy{Stack: "shop", Number: 1, Record: &state.StackRecord{Defaults: 6, Inputs: c.stored}})
+
+		got := (&Backend{scope: c.scope}).withAllowedPaths(v, "shop", &state.StackRecord{Defaults: 6, Inputs: c.sent})
+		if d := cmp.Diff(c.want, got.Inputs); d != "" {
+			t.Errorf("%s (-want +got):\n%s", name, d)
+		}
+	}
+}
+
+func TestAllowedCommit(t *testing.T) {
+	for _, c := range []struct {
+		level      int
+		sent, want string
+	}{
+		{state.Level, "515f1fd3-dirty", "515f1fd3-dirty"},
+		{state.Level, "hunter2", ""},
+		{state.Oldest, "515f1fd3", ""},
+	} {
+		if got := allowedCommit(viewOf(t, &state.Cluster{ID: "c", Level: c.level}), c.sent); got != c.want {
+			t.Errorf("allowedCommit(%q) at level %d = %q, want %q", c.sent, c.level, got, c.want)
+		}
+	}
+}
+
 func TestOlderDefaults(t *testing.T) {
 	service := func(stack, habits string) *state.Service {
 		labels := map[string]string{state.LabelStack: stack, state.LabelHabits: habits,
