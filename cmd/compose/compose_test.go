@@ -77,7 +77,7 @@ func loaded(t *testing.T, file string) []byte {
 
 // dropDeployHints removes what only a deploy reads, and is no part of the stack's meaning.
 func dropDeployHints(stack *Stack) {
-	stack.Cautions, stack.Inactive, stack.Variables = nil, nil, nil
+	stack.Cautions, stack.Inactive, stack.Variables, stack.Inputs = nil, nil, nil, nil
 	for i := range stack.Services {
 		stack.Services[i].Gaps, stack.Services[i].Unmet = nil, nil
 	}

@@ -9,6 +9,7 @@
 // A load has these steps:
 //
 //   - files.go determines which files are read, and which variables they may use. envfile.go parses env files.
+//     inputs.go supplies the files that the stack remembers, and says what it should remember next.
 //   - sources.go parses every file that compose-go will read. It adds up what aliases, includes and extends expand to,
 //     and refuses files that would take too much time or memory. It keeps the YAML nodes, so that every error and note
 //     has its file and line (position.go).
@@ -24,7 +25,7 @@
 // Specs that the managers would refuse in any state of the swarm are errors of the files, too. The caller passes the
 // managers' rules, and rules.go finds the key that is the cause. Notes are sorted, and a note on several services
 // appears once (notes.go). own_keys.go refuses our x- keys where they have no effect, and gaps.go lets a deploy find
-// the deployed values that an unset variable would empty. variables.go lists the variables without a default.
+// the deployed values that an unset variable would empty. variables.go lists the variables that the files use.
 //
 // To add a key, decide in keys.go how it is handled, add a file with its golden result to testdata/corpus, and add a
 // row to docs/reference/compose.md. A new habit of Compose also needs its behavior in habits.go, and its name in

@@ -12,28 +12,44 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/compose-spec/compose-go/v2/consts"
+
+	"github.com/meshswarm/meshswarm/state"
 )
 
-// findFiles determines which files are read, what relative paths start from, and which variables the files may use. If
-// no file is named, it does as docker compose: COMPOSE_FILE from the environment or from .env, or else the Compose file
-// in the working directory with its override.
-func (l *load) findFiles() error {
-	wd, err := os.Getwd()
-	if err != nil {
+// fileSearch is what a load knows of the way to its files.
+type fileSearch struct {
+	workDir string
+	// last is what the stack remembers.
+	last state.StackInputs
+	// foundFiles is set if nothing has named the Compose files, and filesFromEnv if an env file has.
+	foundFiles, filesFromEnv        bool
+	recalledFiles, recalledEnvFiles bool
+	// texts has the Compose files and env files that have been read, by path.
+	texts map[string][]byte
+	// dotEnvRead is the .env file that has been read.
+	dotEnvRead string
+	envSources *envSources
+	// asked has the names of all variables that have been looked up.
+	asked map[string]bool
+}
+
+// findFiles determines which files are read, what relative paths start from, and which variables the files may use.
+func (l *load) findFiles() (err error) {
+	if l.workDir, err = os.Getwd(); err != nil {
 		return err
 	}
-	l.dir, l.env = wd, l.Machine.variables(l.Env, wd)
-	if err := l.namedEnvFiles(); err != nil {
-		return err
-	}
+	l.dir, l.env = l.workDir, l.Machine.variables(l.Env, l.workDir)
+
+	steps := []func() error{l.recallEnvFiles, l.namedEnvFiles}
 	if len(l.Files) == 0 {
-		if err := l.dotEnv(); err != nil {
-			return err
-		}
-		if err := l.defaultFiles(); err != nil {
+		steps = append(steps, l.dotEnv, l.filesOfVariable, l.recallFiles, l.defaultFiles)
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
 			return err
 		}
 	}
+
 	if l.Files[0] != stdin {
 		if l.dir, err = filepath.Abs(filepath.Dir(l.Files[0])); err != nil {
 			return err
@@ -51,6 +67,7 @@ func (l *load) namedEnvFiles() error {
 		if err != nil {
 			return fmt.Errorf("env file: %w", err)
 		}
+		l.envSources.add(file, found, own)
 		maps.Copy(l.env, found)
 		maps.Copy(l.env, own)
 	}
@@ -76,19 +93,26 @@ func (l *load) dotEnv() error {
 	if err != nil {
 		return fmt.Errorf("env file: %w", err)
 	}
+	l.envSources.add(path, found, l.env)
 	maps.Copy(found, l.env)
 	l.env = found
 	return nil
 }
 
 func (l *load) envFile(path string) (map[string]string, error) {
+	text, err := l.readOnce(path, func() ([]byte, error) { return readLimited(path, maxEnvFile) })
+	if err != nil {
+		return nil, err
+	}
+
 	found := map[string]string{}
-	notes, err := readEnvFile(path, l.lookup, found)
+	notes, err := parseEnvFile(path, text, l.lookup, found)
 	l.notes = append(l.notes, notes...)
 	return found, err
 }
 
 func (l *load) lookup(name string) (string, bool) {
+	l.asked[name] = true
 	spelled := l.Machine.spelling(l.env, name)
 	if spelled != name {
 		note := fmt.Sprintf("variable %s has the value of %s: only Windows ignores the case", name, spelled)
@@ -100,8 +124,8 @@ func (l *load) lookup(name string) (string, bool) {
 	return v, ok
 }
 
-// defaultFiles finds the files if none is named.
-func (l *load) defaultFiles() error {
+// filesOfVariable takes the files from COMPOSE_FILE, which may come from an env file.
+func (l *load) filesOfVariable() error {
 	separator := cmp.Or(l.env[consts.ComposePathSeparator], string(os.PathListSeparator))
 	for name := range strings.SplitSeq(l.env[consts.ComposeFilePath], separator) {
 		name = strings.TrimSpace(name)
@@ -114,9 +138,16 @@ func (l *load) defaultFiles() error {
 		}
 		l.Files = append(l.Files, name)
 	}
+	return nil
+}
+
+// defaultFiles finds the files as Compose does if none is named: the one in the working directory, and its override.
+func (l *load) defaultFiles() error {
 	if len(l.Files) > 0 {
 		return nil
 	}
+
+	l.foundFiles = true
 	l.Files = l.firstOf(cli.DefaultFileNames)
 	if len(l.Files) == 0 {
 		return fmt.Errorf("there is no Compose file here (%s): name one with --compose-file",

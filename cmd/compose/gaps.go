@@ -20,8 +20,8 @@ type Gap struct {
 	Cause string
 
 	at string
-	// what names the value in a message, and remedy says how to mean the gap.
-	what, remedy string
+	// what names the value in a message.
+	what string
 	// pattern is the value with a hole for each variable that is not set.
 	pattern string
 	// read returns the value in a service's spec. It is nil for a missing file, and in a config.
@@ -65,8 +65,8 @@ func (g Gap) loss(subject, deployed, next string) error {
 	if strings.Trim(g.pattern, hole) != "" {
 		what = "a part of " + what
 	}
-	return fmt.Errorf("%svariable %s is not set, so %s would lose %s: set it, in .env or the environment, or %s", g.at,
-		g.Cause, subject, what, cmp.Or(g.remedy, "write ${"+g.Cause+":-} if it is meant to be empty"))
+	return fmt.Errorf("%svariable %s is not set, so %s would lose %s: %s", g.at, g.Cause, subject, what,
+		Remedy(g.Cause, ""))
 }
 
 // fillsHole reports whether a value has text where a pattern has a hole. The value may have been edited elsewhere, so

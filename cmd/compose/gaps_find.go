@@ -134,8 +134,7 @@ func (f *gapFinder) inEnvironment() {
 	values := f.project.Services[f.service].Environment
 	inFiles := f.sources.position("services", f.service, "env_file")
 	missing := func(name, at string) Gap {
-		return Gap{Cause: name, at: at, what: "its value", pattern: hole, read: readVariable(name),
-			remedy: "write " + name + "=${" + name + ":-} if it is meant to be empty"}
+		return Gap{Cause: name, at: at, what: "its value", pattern: hole, read: readVariable(name)}
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(own)) {

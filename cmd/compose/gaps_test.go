@@ -14,7 +14,7 @@ func TestGaps(t *testing.T) {
 
 	for _, c := range []struct{ before, after, want string }{
 		{before: "environment: {A: '${PW}'}", want: "c.yml:2: variable PW is not set, so service a would lose the val"},
-		{before: "environment: [A=$PW]", want: "write ${PW:-} if"},
+		{before: "environment: [A=$PW]", want: "deploy once with PW= to"},
 		{before: "environment: {<<: {A: $PW}, B: b}", want: "the value of A"},
 		{before: "environment: {PW: }", want: "variable PW is not set"},
 		{before: "environment: [PW]", want: "variable PW is not set"},

@@ -126,6 +126,7 @@ func (s *sourceFiles) includedEnv(entry *yaml.Node, project, dir string) error {
 				"quotes", displayPath(path), err)
 		}
 		s.notes = append(s.notes, notes...)
+		s.envSources.add(path, ours, s.env)
 		for name, value := range ours {
 			if err := s.correct(name, theirs[name], value); err != nil {
 				return fmt.Errorf("%s: %w", displayPath(path), err)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager/access/keyfile"
 	"github.com/meshswarm/meshswarm/internal/inittask"
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 const (
@@ -54,6 +54,9 @@ type Source struct {
 	Rules Rules
 	// NameFromDir names a stack that has no other name after the directory of its files.
 	NameFromDir bool
+	// Recall, which may be nil, returns what a stack remembers of its last deploy. Those files are read if Files or
+	// EnvFiles is empty.
+	Recall func(stack string) state.StackInputs
 	// Adapt, which may be nil, may change the services and secrets before they are validated.
 	Adapt func(*Project)
 }
@@ -65,18 +68,9 @@ func Load(ctx context.Context, from Source) (*Stack, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.namedByDir = l.Stack == ""
-	if l.namedByDir {
-		l.Stack = nameOfDir(l.dir)
-		if l.Sealed {
-			return nil, errors.New("the stack has no name: type one, or write `name: …` at the top of the file")
-		}
-		const text = "the stack has no name: give one on the command line%s, or write `name: …` at the top of " +
-			"the file"
-		if CheckName(l.Stack) != nil || l.Files[0] == stdin {
-			return nil, fmt.Errorf(text, "")
-		} else if !l.NameFromDir {
-			return nil, fmt.Errorf(text, " (`meshswarm deploy "+l.Stack+"` names it after its directory)")
+	if l.Stack == "" {
+		if err := l.nameAfterDir(); err != nil {
+			return nil, err
 		}
 	}
 	if err := l.merge(ctx); err != nil {
@@ -85,15 +79,40 @@ func Load(ctx context.Context, from Source) (*Stack, error) {
 	return l.translate()
 }
 
+// dirName returns the name for a stack after its directory, or "" if there is none.
+func (l *load) dirName() string {
+	name := nameOfDir(l.dir)
+	if l.Sealed || l.Files[0] == stdin || CheckName(name) != nil {
+		return ""
+	}
+	return name
+}
+
+func (l *load) nameAfterDir() error {
+	const text = "the stack has no name: give one on the command line%s, or write `name: …` at the top of the file"
+
+	name := l.dirName()
+	switch {
+	case l.Sealed:
+		return errors.New("the stack has no name: type one, or write `name: …` at the top of the file")
+	case name == "":
+		return fmt.Errorf(text, "")
+	case !l.NameFromDir:
+		return fmt.Errorf(text, " (`meshswarm deploy "+name+"` names it after its directory)")
+	}
+
+	l.Stack, l.namedByDir = name, true
+	return nil
+}
+
 // load is the state of one call of Load.
 type load struct {
 	Source
+	fileSearch
 	dir string // what relative paths start from
 	env map[string]string
 	// namedByDir is set if the stack is named after dir.
 	namedByDir bool
-	// dotEnvRead is the .env file that has been read.
-	dotEnvRead string
 	// notes are notes on values, such as ambiguous ones in env files.
 	notes   []string
 	sources *sourceFiles
@@ -131,15 +150,31 @@ type load struct {
 	sleep string
 }
 
-// readFiles finds and parses the files, and determines the stack's name.
-func readFiles(from Source) (*load, error) {
+func newLoad(from Source, last state.StackInputs, texts map[string][]byte) *load {
+	return &load{Source: from, fileSearch: fileSearch{
+		last: last, texts: texts, envSources: &envSources{of: map[string]string{}}, asked: map[string]bool{},
+	}}
+}
+
+// readFilesAs is one pass of readFiles, for a stack that remembers last.
+func readFilesAs(from Source, last state.StackInputs, texts map[string][]byte) (*load, error) {
 	inittask.Resume() // for the library that checks the schema
 
-	l := &load{Source: from}
+	l := newLoad(from, last, texts)
 	if err := l.findFiles(); err != nil {
 		return nil, err
 	}
-	l.sources = &sourceFiles{lookup: l.lookup, sealed: l.Sealed}
+
+	if l.recalledFiles && !last.FilesFromEnv { // with flags, the working directory's .env would not have been read
+		from.Files = l.Files
+		l = newLoad(from, last, texts)
+		l.recalledFiles = true
+		if err := l.findFiles(); err != nil {
+			return nil, err
+		}
+	}
+
+	l.sources = &sourceFiles{lookup: l.lookup, sealed: l.Sealed, env: l.env, envSources: l.envSources}
 	l.config = types.ConfigDetails{WorkingDir: l.dir, Environment: l.env}
 	for _, name := range l.Files {
 		if err := l.readFile(name); err != nil {
@@ -154,16 +189,13 @@ var cgroupns = lazyregexp.New(`(?m)^([ \t]+)cgroupns_mode([ \t]*:)`)
 
 func (l *load) readFile(name string) error {
 	path := name
-	var text []byte
-	var err error
-	if name == stdin {
-		text, err = readAll(l.Stdin, "the standard input", maxFile)
-	} else {
-		if path, err = filepath.Abs(name); err != nil {
-			return err
-		}
-		text, err = readLimited(path, maxFile)
+	read := func() ([]byte, error) { return readAll(l.Stdin, "the standard input", maxFile) }
+	if name != stdin {
+		path = absolute(name)
+		read = func() ([]byte, error) { return readLimited(path, maxFile) }
 	}
+
+	text, err := l.readOnce(path, read)
 	if errors.Is(err, fs.ErrNotExist) {
 		//lint:ignore ST1005 Compose is a name
 		return fmt.Errorf("Compose file %s: there is no such file", name)

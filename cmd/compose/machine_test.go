@@ -97,7 +97,7 @@ func TestLineEndsOfWindows(t *testing.T) {
 		}
 		stacks = append(stacks, stack)
 	}
-	if diff := cmp.Diff(stacks[0], stacks[1], cmp.AllowUnexported(Service{})); diff != "" {
+	if diff := cmp.Diff(stacks[0], stacks[1], cmp.AllowUnexported(Service{}, Inputs{})); diff != "" {
 		t.Error(diff)
 	}
 }

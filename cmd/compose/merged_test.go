@@ -64,7 +64,7 @@ func TestMergedAgain(t *testing.T) {
 // meant is a stack without what refers to its files.
 func meant(s *Stack) *Stack {
 	out := *s
-	out.Notes, out.Files, out.Services = nil, nil, nil
+	out.Notes, out.Files, out.Services, out.Inputs = nil, nil, nil, nil
 	out.Cautions, out.Inactive, out.Configs, out.Variables = nil, nil, nil, nil
 	for _, one := range s.Configs {
 		one.Gaps = nil

@@ -5,11 +5,12 @@ import "context"
 // InactiveServices returns the services that Load leaves out because none of their profiles is enabled: their profiles,
 // by their keys. It needs no name for the stack.
 func InactiveServices(ctx context.Context, from Source) (map[string][]string, error) {
-	from.Stack = "stack"
 	l, err := readFiles(from)
-	if err != nil {
+	if l == nil {
 		return nil, err
 	}
+
+	l.Stack = "stack"
 	if err := l.merge(ctx); err != nil {
 		return nil, err
 	}

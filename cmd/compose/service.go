@@ -37,6 +37,8 @@ func (l *load) translate() (*Stack, error) {
 	for _, name := range slices.Sorted(maps.Keys(l.project.DisabledServices)) {
 		l.stack.Inactive = append(l.stack.Inactive, l.stack.serviceName(name))
 	}
+	l.stack.Variables = l.findVariables()
+	l.stack.Inputs = l.inputs()
 	l.adapt()
 	for _, s := range l.stack.Services {
 		l.validateService(s.Key, s.Spec)
@@ -49,7 +51,6 @@ func (l *load) translate() (*Stack, error) {
 		return nil, l.withUnset(errors.Join(l.problems...))
 	}
 	l.collectNotes()
-	l.stack.Variables = l.findVariables()
 	return l.stack, nil
 }
 

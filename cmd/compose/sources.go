@@ -37,6 +37,9 @@ type sourceFiles struct {
 	// included maps the name of an included file's variable, and the value that compose-go reads for it, to the correct
 	// value. They differ if compose-go truncates the value at a "$".
 	included map[[2]string]string
+	// env and envSources are those of the load.
+	env        map[string]string
+	envSources *envSources
 }
 
 // sourceFile is a parsed file. A file may have several documents, which are merged.

@@ -33,9 +33,9 @@ type Stack struct {
 	// Notes are for a dry run: keys without effect, variables that are not set. Each has its file and line.
 	Notes []string
 	// Cautions are the few notes that a deploy prints, too.
-	Cautions []string
-	// Variables are those that the files use without a default.
+	Cautions  []string
 	Variables []Variable
+	Inputs    *Inputs
 	// Inactive are the names, in the swarm, of the services whose profiles are not enabled.
 	Inactive []string
 	// Files are the files that were read; "-" is the standard input.

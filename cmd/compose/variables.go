@@ -12,19 +12,28 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
 
-// Variable is a variable that the files use, other than as ${NAME:-}, which says that it may be missing.
+// Variable is a variable that the files use, or pass through to a service. ${NAME:-} does not count,
+// because it says that the variable may be missing.
 type Variable struct {
 	Name string
 	// At is the file and line of its first use, as the prefix of a message.
 	At string
 	// IsSet is also true if the value is empty. HasValue is true only if the files would say something else without it.
 	IsSet, HasValue bool
-	// HasDefault is set if each use has a default.
-	HasDefault bool
+	// Default is its default, if all uses have the same one, and that is plain text.
+	Default string
 	// Services are the keys of the services that use it. IsShared is set if something else does: a volume, say, or a
 	// service that another one extends.
 	Services []string
 	IsShared bool
+}
+
+// Remedy says how to go on after a variable was lost. value stands for its default, and is quoted for a shell.
+func Remedy(name, value string) string {
+	if value == "" {
+		return "set it, in .env or the environment, or deploy once with " + name + "= to do without it"
+	}
+	return "set it, in .env or the environment, or deploy once with " + name + "=" + value + " to use its default"
 }
 
 // lookup is what a variable was when the files asked for it.
@@ -35,6 +44,7 @@ type lookup struct {
 
 // noteLookup remembers what a variable was. Included files have their own variables, and one value is enough.
 func (l *load) noteLookup(name, value string, isSet bool) {
+	l.asked[name] = true
 	if l.lookedUp == nil {
 		l.lookedUp = map[string]lookup{}
 	}
@@ -68,6 +78,10 @@ func (l *load) findVariables() (all []Variable) {
 		}
 	}
 
+	for _, service := range slices.Sorted(maps.Keys(l.project.Services)) {
+		f.inBareNames(service)
+	}
+
 	for _, name := range slices.Sorted(maps.Keys(f.found)) {
 		v := f.found[name]
 		v.IsShared = v.IsShared || slices.ContainsFunc(v.Services, func(key string) bool { return f.extended[key] })
@@ -89,6 +103,17 @@ func (f *variableFinder) inDocument(file string, top *yaml.Node) {
 			}
 		default:
 			f.inNode(file, "", section, map[*yaml.Node]bool{})
+		}
+	}
+}
+
+// inBareNames adds the variables that a service's environment names without a value.
+func (f *variableFinder) inBareNames(service string) {
+	for name, w := range (&gapFinder{load: f.load, service: service}).pairs("environment") {
+		if w.isBare {
+			value, isSet := f.lookup(name)
+			f.noteLookup(name, value, isSet)
+			f.add(name, service, w.at, "")
 		}
 	}
 }
@@ -118,11 +143,13 @@ func (f *variableFinder) inNode(file, service string, n *yaml.Node, seen map[*ya
 	seen[n] = true
 
 	for _, m := range plainUse.FindAllStringSubmatch(n.Value, -1) {
-		f.add(m[1]+m[2], service, placeIn(file, n), nil)
+		f.add(m[1]+m[2], service, placeIn(file, n), "")
 	}
 	for _, m := range defaultUse.FindAllStringSubmatch(n.Value, -1) {
-		if mayBeMissing := m[2]+m[3] == "}"; !mayBeMissing {
-			f.add(m[1], service, placeIn(file, n), &m[2])
+		if isNested := m[3] == ""; isNested {
+			f.add(m[1], service, placeIn(file, n), "")
+		} else if m[2] != "" {
+			f.add(m[1], service, placeIn(file, n), m[2])
 		}
 	}
 	for _, c := range n.Content {
@@ -130,8 +157,8 @@ func (f *variableFinder) inNode(file, service string, n *yaml.Node, seen map[*ya
 	}
 }
 
-// add records one use of a variable. fallback is its default there, or nil.
-func (f *variableFinder) add(name, service, at string, fallback *string) {
+// add records one use of a variable. fallback is its default there, or "".
+func (f *variableFinder) add(name, service, at, fallback string) {
 	got, isUsed := f.lookedUp[name]
 	if !isUsed {
 		return
@@ -139,12 +166,13 @@ func (f *variableFinder) add(name, service, at string, fallback *string) {
 
 	v, isKnown := f.found[name]
 	if !isKnown {
-		v = Variable{Name: name, At: at, IsSet: got.isSet, HasDefault: true}
+		v = Variable{Name: name, At: at, IsSet: got.isSet, Default: fallback}
 	}
 
-	isDefault := fallback != nil && got.value == *fallback
-	v.HasValue = v.HasValue || (got.value != "" && !isDefault)
-	v.HasDefault = v.HasDefault && fallback != nil
+	v.HasValue = v.HasValue || (got.value != "" && got.value != fallback)
+	if fallback != v.Default {
+		v.Default = ""
+	}
 
 	if service == "" {
 		v.IsShared = true

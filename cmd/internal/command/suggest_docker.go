@@ -179,7 +179,7 @@ const (
 )
 
 var deployHints = map[string]string{
-	"-f": "-c FILE", "--file": "-c FILE", "--remove-orphans": "--prune",
+	"--remove-orphans": "--prune",
 	"--force-recreate": "`meshswarm service restart SERVICE` replaces tasks that have not changed",
 	"--pull":           "--resolve-image always, which is the default",
 	"-p":               "the stack's name is the argument", "--project-name": "the stack's name is the argument",
@@ -217,7 +217,6 @@ var FlagHints = map[string]map[string]string{
 	"meshswarm down":         {"-v": downHint, "--volumes": downHint, "--remove-orphans": downHint, "--rmi": downHint},
 	"meshswarm deploy":       deployHints,
 	"meshswarm stack deploy": deployHints,
-	"meshswarm stack config": {"-f": "-c FILE", "--file": "-c FILE"},
 	"meshswarm config":       {"-f": configHint, "--file": configHint, "--services": configHint},
 	"meshswarm logs":         logsHints,
 	"meshswarm service logs": serviceLogsHints(),

@@ -93,3 +93,21 @@ func (r *repository) deletedSince(since time.Time) map[string]bool {
 	r.deleted[since] = deleted
 	return deleted
 }
+
+// Commit returns state.Deploy.Commit for a project's directory, or "" if git tracks nothing there.
+func Commit(dir string) string {
+	if openRepository(dir) == nil {
+		return ""
+	}
+
+	head, err := git(dir, "rev-parse", "--short=8", "HEAD")
+	if err != nil || len(head) == 0 {
+		return ""
+	}
+
+	commit := strings.TrimSpace(head[0])
+	if edited, _ := git(dir, "diff", "HEAD", "-z", "--name-only", "--relative"); len(edited) > 0 {
+		commit += "-dirty"
+	}
+	return commit
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/stackdefaults"
 )
@@ -60,9 +61,10 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 	if slices.ContainsFunc(services, func(s swarm.Service) bool { return !isTemporary(s) }) {
 		found = stackdefaults.Existing(record, nil, nil)
 	}
-	if record != nil {
-		found.Noted = record.Noted
-	}
+
+	present := presentRecord(history)
+	found.Noted = present.Noted
+	o.lastInputs = pointer.Value(present.Inputs)
 	o.recordedPaths = recordedPaths(history)
 	o.found = &found
 	return nil
@@ -179,12 +181,22 @@ func (plan *stackPlan) whyHeld(ctx context.Context, d *stackdefaults.Default, s 
 // record returns the stack's record after the deploy, or nil if the deploy leaves it as it is.
 func (plan *stackPlan) record() *state.StackRecord {
 	if plan.restores != nil {
-		return nil
+		return plan.restoredRecord()
 	}
+
 	record := plan.defaults.StackRecord
 	record.Noted = plan.o.noted()
 	record.Paths = plan.o.nextPaths()
+	record.Inputs = plan.o.nextInputs()
 	return &record
+}
+
+// commit returns the Git commit that the deploy comes from, or "".
+func (plan *stackPlan) commit() string {
+	if plan.restores != nil {
+		return plan.restores.Commit
+	}
+	return plan.o.commit
 }
 
 // restoredDefaults returns the defaults for the sites that a rollback restores. It has the setting of the last deploy

@@ -26,7 +26,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 			return err
 		}
 	}
-	obstacles = errors.Join(obstacles, o.checkVariables(stack))
+	obstacles = errors.Join(obstacles, o.checkVariables(p, stack))
 	obstacles = errors.Join(obstacles, checkBuilds(ctx, p, node, stack, o))
 	obstacles = errors.Join(obstacles, o.checkFiles())
 	if err := omitSharedAliases(ctx, p, node, o); err != nil {
@@ -52,6 +52,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := plan.review(ctx); err != nil {
 		return err
 	}
+	plan.printPorts()
 	plan.printFiles(ctx)
 	plan.printInterruptions(ctx)
 	if o.DryRun {
@@ -74,9 +75,6 @@ func loadForDeploy(ctx context.Context, p *command.Program, node *client.Client,
 	}
 	if o.OnLoaded != nil {
 		o.OnLoaded(stack.Name)
-	}
-	if err := NeedsManager(ctx, node); err != nil {
-		return nil, err
 	}
 	if err := o.askDefaults(ctx, node, stack.Name); err != nil {
 		return nil, errors.Join(obstacles, err)

@@ -24,7 +24,8 @@ func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Comm
 		ArgsUsage: "[STACK] [SERVICE...]",
 		Description: `STACK defaults to the name in the Compose file (name: …), or on a terminal to the directory's.
 With SERVICE it deploys only those services and their dependencies, and leaves the others as they are.
-Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
+Without --compose-file or COMPOSE_FILE it reads the files that the stack's last deploy named, or else the Compose file
+here and its override. The stack remembers --env-file too.
 Services are created in the order of depends_on, each when its dependencies meet their conditions.
 Services with pre_start come first, and the others only when those hooks have succeeded.
 The leader carries out the deploy, so Ctrl-C only stops watching. The exit code is 0 only if the deploy has succeeded.`,
@@ -32,7 +33,7 @@ The leader carries out the deploy, so Ctrl-C only stops watching. The exit code 
 			flags.Bool(&o.adopt, "adopt-defaults",
 				"Give a stack from an earlier version today's defaults; with --dry-run, list them"),
 			flags.Bool(&o.build, "build", "Also build the images that a registry has, or that were loaded"),
-			flags.Bool(&detach, "detach,d", "If given, do not wait for the outcome"),
+			flags.Given(&detach, "detach,d", "Do not wait for the outcome"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
 			flags.Bool(&o.noBuild, "no-build", "Build nothing, and use the newest builds"),
 			flags.Bool(&o.Prune, "prune", "Delete the services, secrets and configs that are no longer in the files"),

@@ -10,13 +10,7 @@ import (
 // A gap that the last deploy had, too, is no cause of a difference. So the stack's record has them, among its notes.
 func (plan *stackPlan) checkGaps() error {
 	var losses []error
-	causes := slices.Clone(plan.o.lostVariables) // each is reported once
-	report := func(cause string, loss error) {
-		if loss != nil && !slices.Contains(causes, cause) {
-			causes = append(causes, cause)
-			losses = append(losses, loss)
-		}
-	}
+	report := func(cause string, loss error) { losses = append(losses, plan.o.judgeLoss(plan.p, cause, loss)) }
 
 	for i := range plan.stack.Services {
 		s := &plan.stack.Services[i]

@@ -27,7 +27,8 @@ import (
 )
 
 const (
-	historyTable = "table {{.Number}}\t{{.Time}}\t{{.User}}\t{{.Outcome}}\t{{.Images}}\t{{.Notes}}\t{{.Changes}}"
+	historyTable = "table {{.Number}}\t{{.Time}}\t{{.User}}\t{{.Outcome}}\t{{.Images}}\t{{.Notes}}\t{{.Changes}}" +
+		"\t{{.Commit}}"
 	// imageTimeout limits the search for all images of a history. It is longer than a manager waits for a registry
 	// before it answers with its own image.
 	imageTimeout = 15 * time.Second
@@ -41,7 +42,7 @@ func historyCommand(p *command.Program) *cli.Command {
 		Name: "history", Usage: "Show a stack's last ten deploys", ArgsUsage: "STACK",
 		Flags: []cli.Flag{
 			flags.String(&list.Format, "format", command.FormatUsage),
-			flags.Bool(&whole, "no-trunc", "Show all images and changes"),
+			flags.Bool(&whole, "no-trunc", "Show all images and changes, and the whole errors"),
 			&cli.BoolFlag{Name: "with-reasons", Hidden: true, Destination: &withReasons}, // for the dashboard
 		},
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
@@ -68,7 +69,8 @@ func historyCommand(p *command.Program) *cli.Command {
 			}
 			return output.Table(list.Formatter(p, historyTable, ""), &deployRow{
 				Header: formatter.SubHeaderContext{"Number": "DEPLOY", "Time": "TIME", "User": "USER",
-					"Outcome": "OUTCOME", "Images": "IMAGES", "Notes": "NOTES", "Changes": "CHANGES"},
+					"Outcome": "OUTCOME", "Images": "IMAGES", "Notes": "NOTES", "Changes": "CHANGES",
+					"Commit": "COMMIT"},
 			}, rows, func(r deployRow) formatter.SubContext { return &r })
 		}),
 	}
@@ -214,6 +216,9 @@ func (r *deployRow) Time() string { return r.d.CreatedAt.Local().Format("2006-01
 // User is the user who made the deploy, as the managers identified them.
 func (r *deployRow) User() string { return output.OneLine(r.d.User) }
 
+// Commit is the Git commit that was deployed.
+func (r *deployRow) Commit() string { return r.d.Commit }
+
 // Outcome is a state.Outcome.
 func (r *deployRow) Outcome() string { return string(r.d.Outcome) }
 
@@ -233,10 +238,19 @@ func (r *deployRow) Changes() string { return r.list(r.changes) }
 func (r *deployRow) list(items []string) string {
 	for i := 1; i < len(items) && !r.whole; i++ {
 		if shown := strings.Join(items[:i], ", "); len(shown+items[i]) > listWidth {
-			return fmt.Sprintf("%s and %d more", output.OneLine(shown), len(items)-i)
+			return fmt.Sprintf("%s and %d more", r.shorten(shown), len(items)-i)
 		}
 	}
-	return output.OneLine(strings.Join(items, ", "))
+	return r.shorten(strings.Join(items, ", "))
+}
+
+// shorten makes a text fit into a column.
+func (r *deployRow) shorten(text string) string {
+	text = output.OneLine(text)
+	if r.whole {
+		return text
+	}
+	return output.Ellipsis(text, listWidth)
 }
 
 // Notes say what kind of entry it is, what it lacks for a rollback, and why it has failed.
@@ -277,7 +291,7 @@ func (r *deployRow) notes() reason.Message {
 		parts = append(parts, reason.Public(output.OneLine(note)))
 	}
 	if r.d.Error != "" {
-		parts = append(parts, r.d.Reasons.Of(r.d.Error).Clipped(output.OneLine(r.d.Error)))
+		parts = append(parts, r.d.Reasons.Of(r.d.Error).Clipped(r.shorten(r.d.Error)))
 	}
 	return reason.Join(parts, "; ")
 }

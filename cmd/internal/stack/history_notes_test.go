@@ -26,3 +26,16 @@ func TestNotesKeepTheirMarks(t *testing.T) {
 		t.Errorf("got %s, want %s: %v", shown, want, err)
 	}
 }
+
+func TestHistoryShortensErrors(t *testing.T) {
+	why := strings.Repeat("it has failed ", 40) + "at the end"
+	row := deployRow{d: state.Deploy{Error: why}}
+	if got := row.Notes(); len([]rune(got)) > listWidth || !strings.HasPrefix(got, "it has failed") {
+		t.Errorf("the table has %q, want the beginning of the error", got)
+	}
+
+	row.whole = true
+	if got := row.Notes(); got != why {
+		t.Errorf("--no-trunc has %q, want %q", got, why)
+	}
+}

@@ -61,10 +61,8 @@ func (f *Profiles) Create(ctx context.Context, node *client.Client, name string,
 	if slices.Contains(f.o.Files, "-") {
 		return nil, errors.New("the standard input belongs to the command: name a Compose file")
 	}
-	inactive, err := compose.InactiveServices(ctx, f.Source())
-	if err != nil && len(f.o.Files) == 0 {
-		return nil, fmt.Errorf("%w: %w", service.ErrNoProject, err)
-	} else if err != nil {
+	inactive, err := f.inactiveServices(ctx, node, name)
+	if err != nil {
 		return nil, err
 	}
 	stackName, key := splitServiceName(name, slices.Collect(maps.Keys(inactive)))
@@ -97,6 +95,36 @@ func (f *Profiles) Create(ctx context.Context, node *client.Client, name string,
 		return nil, err
 	}
 	return &service.Temporary{Service: t.service, Remove: t.remove}, nil
+}
+
+// inactiveServices is compose.InactiveServices for the stack that a service's name begins with, or else for the stack
+// of the working directory.
+func (f *Profiles) inactiveServices(ctx context.Context, node *client.Client, name string) (map[string][]string,
+	error) {
+	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{})
+	if err != nil {
+		return nil, err
+	}
+
+	var stack string
+	for _, s := range services {
+		if other := s.Spec.Labels[compose.LabelStack]; strings.HasPrefix(name, other+"_") && len(other) > len(stack) {
+			stack = other
+		}
+	}
+	if stack == "" {
+		stack, _ = service.NamesHere(f.p, node).In(f.Source()).Stack(ctx) // Create reports the error if it matters
+	}
+
+	memory := recaller{node: node}
+	from := f.o.Source(f.p, stack)
+	from.Recall = memory.recall(ctx)
+
+	inactive, err := compose.InactiveServices(ctx, from)
+	if err != nil && len(f.o.Files) == 0 {
+		return nil, fmt.Errorf("%w: %w", service.ErrNoProject, err)
+	}
+	return inactive, err // after memory.err, load fails too
 }
 
 // splitServiceName finds the stack and the key in the name of a service, which is STACK_KEY or only a key. The longest

@@ -23,27 +23,40 @@ import (
 func loadProject(ctx context.Context, p *command.Program, node *client.Client, o *Options,
 	name string) (stack *compose.Stack, obstacles error) {
 	var misnamed, unreached error
+	memory := recaller{node: node}
 	from := o.Source(p, name)
 	from.NameFromDir = p.Attended() && !o.Sealed
+	from.Recall = func(stack string) state.StackInputs {
+		api.ReadAhead(ctx, node, deployReads(node, stack)...)
+		return memory.recall(ctx)(stack)
+	}
 	from.Adapt = func(files *compose.Project) {
+		if memory.err != nil {
+			return
+		}
+
 		o.files = files
 		if !o.Sealed {
 			o.origin = origin(files)
+			o.commit = project.Commit(files.Dir)
 		}
-		api.ReadAhead(ctx, node, append(deployReads(node, files.Name), project.Reads(node, files)...)...)
+		printInputs(p, files.Inputs)
+
+		api.ReadAhead(ctx, node, project.Reads(node, files)...)
 		misnamed = checkGuessedName(ctx, p, node, files, o)
 		if misnamed != nil || !project.Depends(files) {
 			return
 		}
-		unreached = NeedsManager(ctx, node)
-		if unreached == nil {
-			unreached = o.askDefaults(ctx, node, files.Name)
-		}
+		unreached = o.askDefaults(ctx, node, files.Name)
 		if unreached == nil {
 			obstacles, unreached = o.adaptPaths(ctx, p, node)
 		}
 	}
+
 	stack, err := compose.Load(ctx, from)
+	if memory.err != nil {
+		return nil, errors.Join(memory.err, err)
+	}
 	if err == nil {
 		notes := stack.Cautions
 		if o.DryRun {

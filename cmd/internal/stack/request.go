@@ -17,6 +17,7 @@ import (
 // request returns the deploy of the plan's stack as the leader gets it, without logins. Its specs are copies.
 func (plan *stackPlan) request() api.DeployRequest {
 	r := api.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune, Record: plan.record()}
+	r.Commit = plan.commit()
 	r.ShareData = plan.o.shareData
 	r.Partial = plan.o.chosen != nil
 	r.ClosesPorts = plan.o.adopt && plan.o.hasOpenMachines

@@ -190,15 +190,26 @@ func psCommand(p *command.Program) *cli.Command {
 func configCommand(p *command.Program) *cli.Command {
 	var o Options
 	return &cli.Command{
-		Name: "config", Usage: "Print the merged Compose files, with variables replaced",
+		Name: "config", Usage: "Print the merged Compose files, with variables replaced", ArgsUsage: "[STACK]",
+		Description: "With STACK it reads the files that a deploy of that stack would read.",
 		Flags: append(o.sourceFlags(),
 			flags.Bool(&o.raw, "skip-interpolation", "Leave the variables as they are written")),
-		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
+		Action: func(c *cli.Context) (err error) {
+			if err := command.MaxArgs(c, 1); err != nil {
 				return err
 			}
-			text, notes, err := compose.Merged(c.Context, o.Source(p, ""))
-			if err != nil {
+
+			var memory recaller
+			from := o.Source(p, c.Args().First())
+			if from.Stack != "" {
+				if memory.node, err = p.Client(); err != nil {
+					return err
+				}
+				from.Recall = memory.recall(c.Context)
+			}
+
+			text, notes, err := compose.Merged(c.Context, from)
+			if err := errors.Join(memory.err, err); err != nil {
 				return err
 			}
 			for _, note := range notes {
@@ -233,12 +244,11 @@ type Options struct {
 	renewUnnamed, adopt bool
 	shareData           bool
 	Resolve             string
-	// origin is state.Deploy.Origin, once the files are read.
-	origin string
+	// origin and commit are those of state.Deploy, once the files are read.
+	origin, commit string
 	projectFiles
 	notebook
-	// lostVariables are the variables that checkVariables has refused.
-	lostVariables []string
+	variableLosses
 	// found has the stack's defaults and notes, once askDefaults has run.
 	found *stackdefaults.Stack
 	// hasOpenMachines is set by askDefaults if the swarm has services that still reach all ports of their machines.
@@ -260,6 +270,7 @@ type Options struct {
 func (o *Options) sourceFlags() []cli.Flag {
 	return []cli.Flag{
 		flags.Var(&o.Files, "compose-file,c", "Compose file, - for standard input"),
+		flags.Var(&o.Files, "file,f", "The same as --compose-file"),
 		flags.Var(&o.envFiles, "env-file", "File with environment variables, instead of .env beside the Compose file"),
 		flags.Var(&o.profiles, "profile", "Profile to enable"),
 	}
