@@ -99,8 +99,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 	err = b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
 		req := req
 		req.Services = slices.Clone(req.Services)
-		req.Record = b.withAllowedPaths(v, stack, req.Record)
-		req.Commit = allowedCommit(v, req.Commit)
+		b.limitRecord(v, stack, &req)
 		d := req.Deploy(stack)
 		kept, err := b.keepStackProtection(v, d)
 		if err != nil {

@@ -28,6 +28,12 @@ func checkRecord(record *state.StackRecord) error {
 	return nil
 }
 
+// limitRecord reduces what a request says about its source to what the swarm stores.
+func (b *Backend) limitRecord(v state.View, stack string, req *api.DeployRequest) {
+	req.Record = b.withAllowedPaths(v, stack, req.Record)
+	req.Commit = allowedCommit(v, req.Commit)
+}
+
 // withAllowedPaths returns a record, which may be nil, with the project paths and inputs that the swarm stores of it. A
 // command of 0.7 sends none, and keeps the stored ones. A deployer cannot name a new path of the nodes, which an
 // admin's next deploy would mount.
