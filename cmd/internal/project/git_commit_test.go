@@ -2,15 +2,14 @@ package project
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 )
 
 func TestCommit(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip(err)
-	}
+	skiptest.Program(t, "git", "git")
 
 	dir := t.TempDir()
 	write := func(name, text string) {

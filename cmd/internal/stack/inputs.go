@@ -31,19 +31,23 @@ type recaller struct {
 // recall returns the function for compose.Source.Recall.
 func (r *recaller) recall(ctx context.Context) func(string) state.StackInputs {
 	return func(stack string) (last state.StackInputs) {
-		if r.err = NeedsManager(ctx, r.node); r.err != nil {
-			return last
-		}
-		if _, r.err = api.New(r.node).Level(ctx); r.err != nil {
-			return last
-		}
-
-		var history []state.Deploy
-		history, r.err = api.New(r.node).Deploys(ctx, stack)
-		last = rememberedInputs(history)
-		last.ByDeployer = last.ByDeployer && image.DeployerScope(ctx, r.node) == nil
+		last, r.err = askInputs(ctx, r.node, stack)
 		return last
 	}
+}
+
+func askInputs(ctx context.Context, node *client.Client, stack string) (last state.StackInputs, _ error) {
+	if err := NeedsManager(ctx, node); err != nil {
+		return last, err
+	}
+	if _, err := api.New(node).Level(ctx); err != nil { // it refuses a swarm that is too old
+		return last, err
+	}
+
+	history, err := api.New(node).Deploys(ctx, stack)
+	last = rememberedInputs(history)
+	last.ByDeployer = last.ByDeployer && image.DeployerScope(ctx, node) == nil
+	return last, err
 }
 
 // presentRecord returns the record of the deploy whose specs the stack has. An undo brings back the earlier one.
