@@ -33,6 +33,8 @@ const (
 var (
 	plainSegment = lazyregexp.New(`^[a-z0-9]+((_|__|-+)[a-z0-9]+)*$`)
 	notInPath    = lazyregexp.New(`[^a-z0-9.-]+`)
+	uniqueSuffix = lazyregexp.New(`-[0-9a-f]{12}$`)
+	reservedName = lazyregexp.New(`(?:shared\.meshswarm\.alt|meshswarm\.alt/[a-z0-9._-]+)/([a-z0-9._/-]+)\.alt\b`)
 )
 
 func segment(stack string) string {
@@ -78,6 +80,14 @@ func below(prefix, name string) (string, error) {
 		return "", fmt.Errorf("%s cannot be named %s%s: %w", name, prefix, full, err)
 	}
 	return prefix + full, nil
+}
+
+// Plain replaces the results of In and Shared in a text by the names that users know.
+func Plain(text string) string {
+	if !strings.Contains(text, stacksHost) {
+		return text
+	}
+	return reservedName.ReplaceAllString(text, "$1")
 }
 
 // StackOf returns the stack that a name belongs to, or "". The name may have a digest.
@@ -134,6 +144,9 @@ func Unique(name, id string) (string, error) {
 
 // IsUnique reports whether a name is one that Unique makes of an ID.
 func IsUnique(name, id string) bool { return id != "" && strings.HasSuffix(name, suffix(id)) }
+
+// ShortID returns the beginning of the ID in a name that Unique has made, or "".
+func ShortID(name string) string { return strings.TrimPrefix(uniqueSuffix.FindString(name), "-") }
 
 func suffix(id string) string {
 	_, hash, _ := strings.Cut(id, ":")

@@ -72,3 +72,15 @@ func FuzzIn(f *testing.F) {
 		}
 	})
 }
+
+func TestPlain(t *testing.T) {
+	for text, want := range map[string]string{
+		"meshswarm.alt/shop/acme/web.alt:1-3fa9c1d2e4b5":                   "acme/web:1-3fa9c1d2e4b5",
+		"shared.meshswarm.alt/redis.alt:7, meshswarm.alt/x.53/a.alt.alt:1": "redis:7, a.alt:1",
+		"example.org/web.alt:1":                                            "example.org/web.alt:1",
+	} {
+		if got := Plain(text); got != want {
+			t.Errorf("Plain(%q) = %q, want %q", text, got, want)
+		}
+	}
+}

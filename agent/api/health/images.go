@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/imagename"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -20,10 +21,19 @@ func imageProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
 		name, _, _ := strings.Cut(l.Image, "@")
 		p.Text = fmt.Sprintf("has the only copy of image %s, which is not known to be in any registry (%s): push it "+
 			"to a registry, or save it there and load it on another node", name, cmp.Or(l.Error, "it is being copied"))
-		p.Command = "meshswarm image save --output image.tar " + name
+		p.Command = "meshswarm image save --output image.tar " + nameToSave(l.Image)
 		found = append(found, p)
 	}
 	return found
+}
+
+// nameToSave returns what `image save` calls an image. The name that a deployer knows may be an admin's image, too.
+func nameToSave(image string) string {
+	name, digest, _ := strings.Cut(image, "@")
+	if imagename.StackOf(name) == "" {
+		return imagename.Plain(name)
+	}
+	return cmp.Or(digest, imagename.ShortID(name), name)
 }
 
 // loginProblems reports the services whose image can no longer be pulled.

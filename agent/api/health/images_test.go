@@ -23,6 +23,24 @@ func TestLoneImage(t *testing.T) {
 	t.Error("the image is not reported")
 }
 
+func TestLoneImageHasNoInternalName(t *testing.T) {
+	nodes := []swarm.Node{{ID: "n1", Description: swarm.NodeDescription{Hostname: "vm1"}}}
+	for image, saved := range map[string]string{
+		"shared.meshswarm.alt/db.alt:1":            "db:1",
+		"meshswarm.alt/shop/db.alt:1-3fa9c1d2e4b5": "3fa9c1d2e4b5",
+		"meshswarm.alt/shop/db.alt:1@sha256:00":    "sha256:00",
+	} {
+		stats := api.Stats{LoneImages: []api.LoneImage{{Image: image, NodeID: "n1"}}}
+		got := ""
+		for _, p := range problemsOf(nodes, nil, nil, stats, time.Now()) {
+			got += p.Text + " " + p.Command + "\n"
+		}
+		if strings.Contains(got, ".alt") || !strings.Contains(got, "image.tar "+saved+"\n") {
+			t.Errorf("%s is reported as %q, want a plain name, and %s to be saved", image, got, saved)
+		}
+	}
+}
+
 func TestRefusedLogin(t *testing.T) {
 	services := []swarm.Service{{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "app"}}}}
 	stats := api.Stats{RefusedLogins: []api.RefusedLogin{{ServiceID: "gone"}, {ServiceID: "s", Error: "expired"}}}

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/fvbommel/sortorder"
 
+	"github.com/meshswarm/meshswarm/state/imagename"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -139,8 +140,8 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	for i := range found {
 		p := &found[i]
 		p.Name = OneLine(p.Name)
-		p.Text = OneLine(p.Text)
-		p.outline = OneLine(p.outline)
+		p.Text = OneLine(imagename.Plain(p.Text))
+		p.outline = OneLine(imagename.Plain(p.outline))
 		p.Command = OneLine(p.Command)
 	}
 	severities := []string{Error, Warning, Info}

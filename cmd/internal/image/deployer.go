@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -13,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
@@ -63,25 +66,44 @@ func stackOfBuild(flag string, scope *state.Scope) (string, error) {
 }
 
 func shareCommand(p *command.Program) *cli.Command {
+	var none bool
 	return &cli.Command{
 		Name: "share", Usage: "Let all deployers use images of this node", ArgsUsage: "IMAGE[:TAG] [IMAGE[:TAG]...]",
 		Description: "Deployers can then build from the image and run it, under its usual name. Share it again after " +
-			"you have replaced it.\nTo stop sharing, remove the name that this command prints.",
+			"you have replaced it.",
+		Flags: []cli.Flag{flags.Bool(&none, "none", "Stop sharing the images; services that use them keep them")},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			change := share
+			if none {
+				change = stopSharing
+			}
+
 			for _, name := range c.Args().Slice() {
 				shared, err := imagename.Shared(name)
 				if err != nil {
 					return err
 				}
-				if err := provide(c.Context, node, api.Build{Bases: []string{name}}); err != nil {
+				if err := change(c.Context, node, name, shared); err != nil {
 					return err
 				}
-				if err := node.ImageTag(c.Context, name, shared); err != nil {
-					return err
-				}
-				fmt.Fprintln(p.Out, shared)
+				fmt.Fprintln(p.Out, name)
 			}
 			return nil
 		}),
 	}
+}
+
+func share(ctx context.Context, node *client.Client, name, shared string) error {
+	if err := provide(ctx, node, api.Build{Bases: []string{name}}); err != nil {
+		return err
+	}
+	return node.ImageTag(ctx, name, shared)
+}
+
+func stopSharing(ctx context.Context, node *client.Client, name, shared string) error {
+	_, err := node.ImageRemove(ctx, shared, image.RemoveOptions{})
+	if errdefs.IsNotFound(err) {
+		return fmt.Errorf("the image %s is not shared", name)
+	}
+	return err
 }

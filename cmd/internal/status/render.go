@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/pointer"
+	"github.com/meshswarm/meshswarm/state/imagename"
 )
 
 // statusLoad is what a node or service uses: processors, and bytes of memory.
@@ -158,7 +159,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 			cpu, memory = fmt.Sprintf("%.2f", v.Load.CPU), shortSize(v.Load.Memory)
 		}
 		printCells(table, formatter.TruncateID(v.ID), v.Name, v.Mode, v.Replicas, cpu, memory,
-			cmp.Or(v.images, v.Image), v.Ports)
+			imagename.Plain(cmp.Or(v.images, v.Image)), v.Ports)
 	}
 	printSleepers(table, s.Sleepers)
 	printBackups(table, s.Backups)
