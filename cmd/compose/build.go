@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/swarm"
 )
 
 // What the value of a named context begins with, unless it is a path or a URL.
@@ -114,6 +116,53 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 	return out
 }
 
+// ContextService returns the service that the context "service:KEY" names, or nil.
+func (s *Stack) ContextService(key string) *Service {
+	if i := slices.IndexFunc(s.InactiveBases, func(base Service) bool { return base.Key == key }); i >= 0 {
+		return &s.InactiveBases[i]
+	}
+	return s.Service(key)
+}
+
+// inactiveBases returns the services of inactive profiles whose images the builds of enabled services need.
+func (l *load) inactiveBases() types.Services {
+	bases := types.Services{}
+	var visit func(b *types.BuildConfig)
+	visit = func(b *types.BuildConfig) {
+		if b == nil {
+			return
+		}
+		for _, from := range b.AdditionalContexts {
+			key, isService := strings.CutPrefix(from, ServiceContext)
+			base := l.project.DisabledServices[key]
+			if isService && base.Build != nil && bases[key].Build == nil {
+				bases[key] = base
+				visit(base.Build)
+			}
+		}
+	}
+
+	for _, s := range l.project.Services {
+		visit(s.Build)
+	}
+	return bases
+}
+
+// addInactiveBases fills Stack.InactiveBases.
+func (l *load) addInactiveBases() {
+	bases := l.inactiveBases()
+	for _, key := range slices.Sorted(maps.Keys(bases)) {
+		s := bases[key]
+		l.refuseKeysInValues(key, types.ServiceConfig{Build: s.Build})
+
+		base := Service{Key: key, Build: l.build(key, &s), PullPolicy: pullPolicy(&s)}
+		base.BuildAt = l.sources.position("services", key, "build")
+		base.Spec.Name = l.stack.serviceName(key)
+		base.Spec.TaskTemplate = swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{}, Placement: &swarm.Placement{}}
+		l.stack.InactiveBases = append(l.stack.InactiveBases, base)
+	}
+}
+
 // noteIgnoredBuildKeys adds notes on the keys without which the image can still be built.
 func noteIgnoredBuildKeys(l *load, service string, b *types.BuildConfig) {
 	note := func(key string, given bool, why string) {
@@ -154,6 +203,9 @@ func onlyForBuilds(l *load, key string) (only bool) {
 		if s.Build != nil && slices.ContainsFunc(s.Build.Secrets, uses) {
 			only = true
 		}
+	}
+	for _, s := range l.inactiveBases() {
+		only = only || slices.ContainsFunc(s.Build.Secrets, uses)
 	}
 	return only
 }

@@ -37,6 +37,7 @@ func (l *load) translate() (*Stack, error) {
 	for _, name := range slices.Sorted(maps.Keys(l.project.DisabledServices)) {
 		l.stack.Inactive = append(l.stack.Inactive, l.stack.serviceName(name))
 	}
+	l.addInactiveBases()
 	l.stack.Variables = l.findVariables()
 	l.stack.Inputs = l.inputs()
 	l.adapt()

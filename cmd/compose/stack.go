@@ -38,6 +38,8 @@ type Stack struct {
 	Inputs    *Inputs
 	// Inactive are the names, in the swarm, of the services whose profiles are not enabled.
 	Inactive []string
+	// InactiveBases are those of them whose images are the contexts of builds. They have only what a build needs.
+	InactiveBases []Service
 	// Files are the files that were read; "-" is the standard input.
 	Files []string
 }
