@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"time"
 
 	"github.com/docker/docker/api/types/registry"
 
@@ -23,7 +24,7 @@ const AnnotationOffSite = "meshswarm.off-site"
 const AnnotationUnpushed = "meshswarm.unpushed"
 
 // AnnotationOfEngine is in the descriptor of an image that was made on a manager's own engine, as by `docker compose
-// build`.
+// build`. Without it, the `deploy` of 0.7 would run that image instead of building.
 const AnnotationOfEngine = "meshswarm.of-engine"
 
 // MediaTypeLocal is the media type in the descriptor of an image that is in no registry.
@@ -31,6 +32,9 @@ const MediaTypeLocal = "application/vnd.docker.container.image.v1+json"
 
 // BuiltInSwarm is the value of AnnotationUnchecked if no registry was asked, because the swarm has built the image.
 const BuiltInSwarm = "it was built in this swarm"
+
+// ParamBuiltFor is the stack for which RouteKnownTag returns the newest build.
+const ParamBuiltFor = "built-for"
 
 // MaxBuildNames limits the Tags and the Bases of a Build.
 const MaxBuildNames = 64
@@ -44,6 +48,8 @@ type Build struct {
 	Bases []string `json:"Bases,omitempty"`
 	// Inputs is state.ImageBuild.Inputs.
 	Inputs string `json:"Inputs,omitempty"`
+	// Planned is BuildPlan.At. A base that has got its tag since then may not be the one that the build has used.
+	Planned time.Time `json:"Planned,omitzero"`
 }
 
 // BuildPlan says where a deploy should run a build, if at all.
@@ -52,6 +58,8 @@ type BuildPlan struct {
 	Same string `json:"Same,omitempty"`
 	// NodeID is the other manager that has last built for the stack, and so has its cache, if it is up.
 	NodeID string `json:"NodeID,omitempty"`
+	// At is the manager's time.
+	At time.Time `json:"At,omitzero"`
 }
 
 // TaggedBuild is the result of a deploy's build.
@@ -76,11 +84,19 @@ type KnownTag struct {
 	Image *registry.DistributionInspect `json:"Image,omitempty"`
 	// WithLogin names the services that have a stored login for its repository.
 	WithLogin []string `json:"WithLogin,omitempty"`
+	// OtherStack is set by NewestBuild if it has passed over the build of that stack.
+	OtherStack string `json:"OtherStack,omitempty"`
 }
 
 // KnownTag asks a manager about the name of an image.
 func (c Client) KnownTag(ctx context.Context, name string) (KnownTag, error) {
 	return Ask[KnownTag](ctx, c, RouteKnownTag.Request(ParamImage, name))
+}
+
+// NewestBuild is KnownTag without the images that only the deploys of other stacks have built. It is for admins: the
+// images of a deployer have the stack in their names.
+func (c Client) NewestBuild(ctx context.Context, stack, name string) (KnownTag, error) {
+	return Ask[KnownTag](ctx, c, RouteKnownTag.Request(ParamImage, name, ParamBuiltFor, stack))
 }
 
 // PlanBuild asks whether a deploy has to run a build, and where.

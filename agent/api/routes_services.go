@@ -124,7 +124,7 @@ var RouteLogs = define(Route{
 	Viewer:    &ViewerRule{NeedsLogs: true, Params: logs.Params},
 })
 
-// RouteKnownTag returns the KnownTag for ParamImage.
+// RouteKnownTag returns the KnownTag for ParamImage, and optionally ParamBuiltFor.
 var RouteKnownTag = define(Route{
 	Method: http.MethodGet, Path: "/meshswarm/images/known", ServedBy: ByManager,
 	CatchesUp: true,

@@ -122,7 +122,7 @@ func (s *Server) planBuild(ctx context.Context, w http.ResponseWriter, r *http.R
 	}
 	v, _ := s.imageRecords()
 	self := s.cfg.Node.Status().NodeID
-	var plan api.BuildPlan
+	plan := api.BuildPlan{At: s.cfg.Now()}
 	if n := v.Node(lastBuilder(v, b.Stack)); n != nil && n.ID != self && n.Status.State == swarm.NodeStateReady {
 		plan.NodeID = n.ID
 	}
@@ -250,7 +250,11 @@ func (s *Server) tagOwnBuild(
 	record := s.ownImage(built, state.ImageDeployBuilt, tags)
 	build := state.ImageBuild{Stack: b.Stack, NodeID: record.NodeID, At: record.At, Inputs: b.Inputs}
 	for _, base := range s.describeAll(ctx, b.Bases) {
-		build.Bases = append(build.Bases, base.Descriptor.Digest.String())
+		i := imagecopy.Described(base.Descriptor)
+		hasMoved := i.Local && !b.Planned.IsZero() && i.Tagged.After(b.Planned)
+		if !hasMoved {
+			build.Bases = append(build.Bases, base.Descriptor.Digest.String())
+		}
 	}
 	record.Builds = map[string]state.ImageBuild{tags[0]: build}
 	return record, nil

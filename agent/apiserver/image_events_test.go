@@ -22,6 +22,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -88,13 +89,16 @@ func newRecordingSwarm(t *testing.T) *recordingSwarm {
 			return d, nil
 		},
 		DescribeImage: func(_ context.Context, name string) (d registry.DistributionInspect, _ error) {
+			name = imagecopy.Name(name)
 			record := s.record(name)
 			if record == nil {
 				return d, errors.New("nowhere")
 			}
 			d.Descriptor = ocispec.Descriptor{
 				MediaType: "application/vnd.docker.container.image.v1+json", Digest: digest.Digest(record.ID),
-				Annotations: map[string]string{"meshswarm.unpushed": "true"},
+				Annotations: map[string]string{
+					"meshswarm.unpushed": "true", "meshswarm.tagged": record.Tags[name].Format(time.RFC3339Nano),
+				},
 			}
 			return d, nil
 		},

@@ -31,6 +31,9 @@ func (s *Server) knownTag(ctx context.Context, w http.ResponseWriter, r *http.Re
 	if found, err := s.describeInSwarm(ctx, v, scope, name); err == nil {
 		known.Image = &found
 	}
+	if stack := r.URL.Query().Get(api.ParamBuiltFor); stack != "" && scope == nil {
+		known = s.newestBuild(ctx, v, stack, imagecopy.Name(name), known.Image)
+	}
 	for _, service := range v.Services() {
 		isVisible := scope == nil || scope.HasStack(service.Spec.Labels[state.LabelStack])
 		if isVisible && len(loginsOf([]*state.Service{service}, name)) > 0 {
