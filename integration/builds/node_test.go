@@ -112,13 +112,19 @@ func (r *running) output() string {
 
 func (b *builder) begin(t testing.TB, dir string, flags ...string) *running {
 	t.Helper()
-	r := &running{tag: b.newTag(t), done: make(chan struct{})}
+	r := &running{tag: b.newTag(t)}
 	r.cmd = b.cmd(t, dir, r.tag, flags...)
+	r.start(t)
+	return r
+}
+
+func (r *running) start(t testing.TB) {
+	t.Helper()
+	r.done = make(chan struct{})
 	r.cmd.Stdout, r.cmd.Stderr = r, r
 	check(t, r.cmd.Start())
 	go func() { r.err = r.cmd.Wait(); close(r.done) }()
 	t.Cleanup(func() { <-r.done })
-	return r
 }
 
 // holding waits until a step of a build waits for the test. Closing the result lets it go on.

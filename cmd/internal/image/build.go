@@ -41,7 +41,8 @@ type Build struct {
 	architecture string // of the engine
 	spec         *compose.Build
 	context      *buildContext
-	clones       bool // Run has to clone a context first
+	clones       bool   // Run has to clone a context first
+	sent         string // see SentInputs
 }
 
 // NewBuild reads the Dockerfile and lists the files of a build. It refuses what the engine would not honour, with all
@@ -168,7 +169,8 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 	fmt.Fprintf(out, "Sending the context: %s\n", units.HumanSize(float64(c.size)))
 
 	var id string
-	archive := delta.Archive{Write: c.write, Private: c.secretsEnd()}
+	write := func(w io.Writer) error { return b.write(w, c) }
+	archive := delta.Archive{Write: write, Private: c.secretsEnd()}
 	refused, unwritten := plan.Send(archive, func(body io.Reader) (err error) {
 		id, err = sendBuild(ctx, node, body, options, out)
 		return err
@@ -179,6 +181,16 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 
 	c.noteLineEndings(p.Err, refused)
 	return id, cmp.Or(ctx.Err(), refused)
+}
+
+// write writes the archive of a context, and notes the hash of what it has written.
+func (b *Build) write(w io.Writer, c *buildContext) error {
+	sum := b.newInputsHash()
+	err := c.write(w, sum)
+	if err == nil && sum != nil {
+		b.sent = sum.String()
+	}
+	return err
 }
 
 // prepare has the node get the base images. Meanwhile it asks what the node has of the context, which so costs no time.

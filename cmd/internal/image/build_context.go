@@ -303,15 +303,24 @@ func (c *buildContext) checkSize(maxBytes int64, maxFiles int) error {
 		"The largest parts: %s", format(total), format(limit), strings.Join(tops, ", "))
 }
 
-func (c *buildContext) write(w io.Writer) error {
+// write writes the archive. It adds the same bytes to sum, unless that is nil.
+func (c *buildContext) write(w io.Writer, sum *inputsHash) error {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	t, r := tar.NewWriter(buffered), bufio.NewReaderSize(nil, 64<<10)
+	var files io.Writer = t
+	if sum != nil {
+		files = io.MultiWriter(t, sum)
+	}
+
 	for _, e := range c.entries {
+		if sum != nil {
+			sum.addEntry(e)
+		}
 		err := t.WriteHeader(e.header(runtime.GOOS))
 		if err == nil && e.info == nil {
 			_, err = t.Write(e.data)
 		} else if err == nil && e.size() > 0 {
-			err = c.writeFile(t, e, r)
+			err = c.writeFile(files, e, r)
 		}
 		if err != nil {
 			return fmt.Errorf("send %s: %w", e.name, err)
@@ -326,7 +335,7 @@ func (c *buildContext) secretsEnd() int64 {
 		if e.part == "secret" {
 			var size upload.Counter
 			start := buildContext{entries: c.entries[:i+1]}
-			_ = start.write(&size) // these entries are in memory, and would fail the whole archive too
+			_ = start.write(&size, nil) // these entries are in memory, and would fail the whole archive too
 			return int64(size)
 		}
 	}
@@ -365,7 +374,7 @@ func (e contextEntry) header(goos string) *tar.Header {
 }
 
 // writeFile copies a file through the buffer r.
-func (c *buildContext) writeFile(t *tar.Writer, e contextEntry, r *bufio.Reader) error {
+func (c *buildContext) writeFile(w io.Writer, e contextEntry, r *bufio.Reader) error {
 	f, err := os.Open(e.path)
 	if err != nil {
 		return unreadable(err)
@@ -378,7 +387,7 @@ func (c *buildContext) writeFile(t *tar.Writer, e contextEntry, r *bufio.Reader)
 	if isScriptWithCRLF && len(c.crlf) < 5 && !slices.Contains(c.crlf, e.name) {
 		c.crlf = append(c.crlf, e.name)
 	}
-	n, err := r.WriteTo(t)
+	n, err := r.WriteTo(w)
 	hasGrown := errors.Is(err, tar.ErrWriteTooLong)
 	hasShrunk := err == nil && n != e.size()
 	if hasGrown || hasShrunk {

@@ -1,19 +1,15 @@
 package image
 
 import (
-	"archive/tar"
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"hash"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -132,71 +128,64 @@ func (b *Build) sources() sources {
 	return readSources(b.context.text, b.spec)
 }
 
-// HasContext reports whether this machine has the files of a build. It has not if the Compose file was copied without
-// them. A directory with another Dockerfile counts, so that a misspelled name is reported by NewBuild.
-func HasContext(b *compose.Build) bool {
-	if isRemote(b.Context) {
-		return true
-	}
-	entries, err := os.ReadDir(b.Context)
-	if err != nil {
-		return !errors.Is(err, fs.ErrNotExist)
-	}
-
-	file := b.Dockerfile
-	if !filepath.IsAbs(file) {
-		file = filepath.Join(b.Context, cmp.Or(file, "Dockerfile"))
-	}
-	if b.Inline != "" || exists(file) {
-		return true
-	}
-
-	beside, _ := os.ReadDir(filepath.Dir(file)) // it may be missing, too
-	return slices.ContainsFunc(append(entries, beside...), func(e fs.DirEntry) bool {
-		return strings.Contains(strings.ToLower(e.Name()), "dockerfile")
-	})
-}
-
 // Describe returns the build as the build of a stack's deploy. It reads all files of the context.
 func (b *Build) Describe(stack string) (api.Build, error) {
-	from := b.sources()
-	described := api.Build{Stack: stack, Tags: buildTags(b.spec), Bases: from.images}
-	if from.open || b.spec.NoCache || b.spec.Pull {
+	described := api.Build{Stack: stack, Tags: buildTags(b.spec), Bases: b.sources().images}
+	sum := b.newInputsHash()
+	if sum == nil {
 		return described, nil
 	}
-	var err error
-	described.Inputs, err = b.hashInputs()
-	return described, err
-}
 
-// hashInputs returns a hash of the build's options and files. Like a builder's cache, it leaves out the files' times,
-// the directory's path and the values of secrets.
-func (b *Build) hashInputs() (string, error) {
-	s, sum := b.spec, sha256.New()
-	out := json.NewEncoder(sum)
-	machine := platforms.Normalize(ocispec.Platform{OS: "linux", Architecture: b.architecture})
-	options := []any{b.context.text, machine, s.Target, s.Network, s.Platform, s.Args, s.Labels, s.ExtraHosts}
-	if err := out.Encode(options); err != nil {
-		return "", err
-	}
 	for _, e := range b.context.entries {
-		isDockerfile := e.part == "dockerfile" || (e.info == nil && e.part == "") // each engine gets it in its own way
-		if e.part == "secret" || isDockerfile {
+		sum.addEntry(e)
+		if e.info == nil || e.size() == 0 {
 			continue
 		}
-		header := e.header(runtime.GOOS)
-		header.ModTime = time.Time{}
-		if err := out.Encode([]any{header, e.data}); err != nil {
-			return "", err
-		}
-		if e.info != nil && header.Typeflag == tar.TypeReg {
-			if err := copyFile(sum, e.path); err != nil {
-				return "", unreadable(err)
-			}
+		if err := copyFile(sum, e.path); err != nil {
+			return described, unreadable(err)
 		}
 	}
-	return fmt.Sprintf("sha256:%x", sum.Sum(nil)), nil
+	described.Inputs = sum.String()
+	return described, nil
 }
+
+// SentInputs returns api.Build.Inputs for the bytes that Run has sent. They differ from those of Describe if a file was
+// edited in between.
+func (b *Build) SentInputs() string { return b.sent }
+
+// inputsHash is a hash of a build's options and files. Like a builder's cache, it leaves out the files' times, the
+// directory's path and the values of secrets. The content of a file is written to it after addEntry.
+type inputsHash struct{ hash.Hash }
+
+// newInputsHash returns the hash of the build's options, or nil if the result depends on more than the inputs.
+func (b *Build) newInputsHash() *inputsHash {
+	s := b.spec
+	if b.sources().open || s.NoCache || s.Pull {
+		return nil
+	}
+
+	sum := &inputsHash{sha256.New()}
+	machine := platforms.Normalize(ocispec.Platform{OS: "linux", Architecture: b.architecture})
+	sum.addValues(b.context.text, machine, s.Target, s.Network, s.Platform, s.Args, s.Labels, s.ExtraHosts)
+	return sum
+}
+
+func (h *inputsHash) addEntry(e contextEntry) {
+	isDockerfile := e.part == "dockerfile" || (e.info == nil && e.part == "") // each engine gets it in its own way
+	if e.part == "secret" || isDockerfile {
+		return
+	}
+
+	header := e.header(runtime.GOOS)
+	header.ModTime = time.Time{}
+	h.addValues(header, e.data)
+}
+
+func (h *inputsHash) addValues(values ...any) {
+	_ = json.NewEncoder(h).Encode(values) // they are plain data, and a hash accepts every write
+}
+
+func (h *inputsHash) String() string { return fmt.Sprintf("sha256:%x", h.Sum(nil)) }
 
 func copyFile(w io.Writer, path string) error {
 	f, err := os.Open(path)

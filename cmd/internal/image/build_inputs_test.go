@@ -1,6 +1,7 @@
 package image
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -93,5 +94,41 @@ func TestInputs(t *testing.T) {
 	}
 	if got := inputs(func(b *compose.Build, _ string) { b.Pull = true }); got != "" {
 		t.Errorf("a build that pulls has the inputs %s, and would be left out", got)
+	}
+}
+
+// A build is recorded with what it has sent, so that undoing an edit during the upload leads to another build.
+func TestSentInputs(t *testing.T) {
+	for _, engine := range []system.Info{{ID: builtinID}, {}} {
+		b := &compose.Build{
+			Tag: "app", Context: t.TempDir(), Inline: "FROM a:1\nCOPY . /", Secrets: map[string][]byte{"key": {1}},
+		}
+		save := func(text string) {
+			if err := os.WriteFile(filepath.Join(b.Context, "page"), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		describe := func() (*Build, string) {
+			build, err := NewBuild(b, engine)
+			if err != nil {
+				t.Fatal(err)
+			}
+			described, err := build.Describe("shop")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return build, described.Inputs
+		}
+
+		save("one")
+		build, before := describe()
+		save("two")
+		if err := build.write(io.Discard, build.context); err != nil {
+			t.Fatal(err)
+		}
+		if _, edited := describe(); build.SentInputs() != edited || edited == before {
+			t.Errorf("engine %q: the sent inputs are %s, want %s, and not %s", engine.ID, build.SentInputs(), edited,
+				before)
+		}
 	}
 }

@@ -46,7 +46,7 @@ func directory(t *testing.T, files ...string) string {
 func sent(t *testing.T, c *buildContext) (list []string) {
 	t.Helper()
 	var archive bytes.Buffer
-	if err := c.write(&archive); err != nil {
+	if err := c.write(&archive, nil); err != nil {
 		t.Fatal(err)
 	}
 	for r := tar.NewReader(&archive); ; {
@@ -146,7 +146,7 @@ func TestModesAndLineEndings(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "unix.sh"), []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.write(io.Discard); err == nil || !strings.HasPrefix(err.Error(), "send unix.sh: it changed") {
+		if err := c.write(io.Discard, nil); err == nil || !strings.HasPrefix(err.Error(), "send unix.sh: it changed") {
 			t.Errorf("a file of now %d bytes: %v", len(content), err)
 		}
 	}

@@ -44,9 +44,6 @@ func (t *Tag) IsConfirmed() bool {
 // IsUnpushed reports whether the swarm has built the image, and no registry is known to have it.
 func (t *Tag) IsUnpushed() bool { return t.has(api.AnnotationUnpushed) }
 
-// IsBuild reports whether the image was built on a manager, instead of being loaded or pulled.
-func (t *Tag) IsBuild() bool { return t.IsUnpushed() || t.has(api.AnnotationOfEngine) }
-
 // IsPulled reports whether the image has come from a registry.
 func (t *Tag) IsPulled() bool {
 	return t.Err == nil && t.Found.Descriptor.MediaType != api.MediaTypeLocal
@@ -77,6 +74,11 @@ func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, nam
 // LookUpInSwarm asks a manager which of the swarm's own images a name refers to.
 func LookUpInSwarm(ctx context.Context, node *client.Client, name string) *Tag {
 	known, err := api.New(node).KnownTag(ctx, name)
+	return KnownInSwarm(name, known, err)
+}
+
+// KnownInSwarm returns the Tag for the result of api.Client.KnownTag.
+func KnownInSwarm(name string, known api.KnownTag, err error) *Tag {
 	if known.Image != nil {
 		return SwarmsTag(name, *known.Image)
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 )
 
 // checkBuilds finds out which images the deploy builds, and notes that in o. It returns all problems of those builds,
@@ -26,11 +28,8 @@ func checkBuilds(ctx context.Context, p *command.Program, node *client.Client, s
 
 	o.deployer = image.DeployerScope(ctx, node) != nil
 	refused := chooseBuilds(ctx, p, node, stack, o)
-	if !slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return o.builds(&s) }) {
+	if !slices.ContainsFunc(neededBuilders(stack, o), o.builds) {
 		return refused
-	}
-	if o.Sealed {
-		return errors.Join(refused, refuseBuilds(stack, o))
 	}
 	engine, err := node.Info(ctx)
 	if err != nil {
@@ -47,11 +46,27 @@ func checkBuilds(ctx context.Context, p *command.Program, node *client.Client, s
 		} else if err != nil {
 			problems = append(problems, buildError(s, err))
 		}
-		if err != nil && !o.build && o.byService[s.Key].deployed != "" {
-			problems = append(problems, fmt.Errorf("to deploy service %s without a new build, add --no-build", s.Key))
+		if err != nil && !o.build {
+			problems = append(problems, o.waysAroundBuild(ctx, node, stack.Name, s))
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// waysAroundBuild returns an error that says how a service can do without its build, or nil.
+func (o *Options) waysAroundBuild(ctx context.Context, node *client.Client, stack string, s *compose.Service) error {
+	var ways []error
+	name := s.Build.Tag
+	if tag := o.tags[name]; tag != nil && tag.Err != nil && !service.IsOfficial(name) {
+		ways = append(ways, fmt.Errorf("service %s is built because no registry offers %s (%s): for a private image, "+
+			"run `meshswarm login` and add --with-registry-auth", s.Key, name, tag.Why()))
+	}
+
+	newest, _ := o.newestBuild(ctx, node, stack, name)
+	if newest.Err == nil || o.byService[s.Key].deployed != "" {
+		ways = append(ways, fmt.Errorf("to deploy service %s without a new build, add --no-build", s.Key))
+	}
+	return errors.Join(ways...)
 }
 
 // newBuild prepares the build of a service. A deployer's image gets its names in the stack.
@@ -68,23 +83,11 @@ func newBuild(stack *compose.Stack, s *compose.Service, o *Options, engine syste
 
 // namedBuild returns a service's build with the names that its images have on the node.
 func namedBuild(stack *compose.Stack, s *compose.Service, o *Options) (*compose.Build, error) {
-	b := resolveContexts(stack, s)
+	b := resolveContexts(stack, s, o)
 	if !o.deployer {
 		return b, nil
 	}
 	return image.InStack(b, stack.Name)
-}
-
-// refuseBuilds names the services that need a build, in a file that has come without its project.
-func refuseBuilds(stack *compose.Stack, o *Options) error {
-	var problems []error
-	for _, s := range stack.Services {
-		if o.builds(&s) {
-			problems = append(problems, fmt.Errorf("%sservice %s has a build section and no image: name one that is "+
-				"there (image: …), or run `meshswarm deploy`", s.BuildAt, s.Key))
-		}
-	}
-	return errors.Join(problems...)
 }
 
 func buildError(s *compose.Service, err error) error {
@@ -95,13 +98,8 @@ func buildError(s *compose.Service, err error) error {
 func buildImages(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
 	var kept []string
 	var needed bool
-	for i := range stack.Services {
-		s := &stack.Services[i]
+	for _, s := range neededBuilders(stack, o) {
 		switch {
-		case o.byService[s.Key] == nil:
-		case o.sourceOf(s) == fromSwarm && !o.noBuild && !o.Sealed && !image.HasContext(s.Build):
-			fmt.Fprintf(p.Out, "Image %s is not built, as %s has no Dockerfile: using its newest build\n", s.Build.Tag,
-				s.Build.Context)
 		case !o.builds(s):
 			kept = append(kept, s.Key)
 		case o.DryRun:
@@ -161,8 +159,8 @@ func buildOrder(stack *compose.Stack, o *Options) (order []*compose.Service, err
 		begun[s] = true
 		for _, from := range slices.Sorted(maps.Values(s.Build.Contexts)) {
 			if key, ok := strings.CutPrefix(from, compose.ServiceContext); ok {
-				visit(stack.Service(key))
-				if !slices.Contains(order, stack.Service(key)) {
+				visit(stack.ContextService(key))
+				if !slices.Contains(order, stack.ContextService(key)) {
 					err = errors.Join(err, fmt.Errorf("%sservice %s: build.additional_contexts: %s is not a service "+
 						"that can be built before this one: name another, or write docker-image://NAME", s.BuildAt,
 						s.Key, key))
@@ -171,8 +169,8 @@ func buildOrder(stack *compose.Stack, o *Options) (order []*compose.Service, err
 		}
 		order = append(order, s)
 	}
-	for i := range stack.Services {
-		if s := &stack.Services[i]; o.builds(s) {
+	for _, s := range neededBuilders(stack, o) {
+		if o.builds(s) {
 			visit(s)
 		}
 	}
@@ -181,15 +179,27 @@ func buildOrder(stack *compose.Stack, o *Options) (order []*compose.Service, err
 
 // resolveContexts returns a copy of a service's build, in which contexts name images instead of services. It leaves out
 // the services without a build, which buildOrder reports.
-func resolveContexts(stack *compose.Stack, s *compose.Service) *compose.Build {
+func resolveContexts(stack *compose.Stack, s *compose.Service, o *Options) *compose.Build {
 	b := *s.Build
 	b.Contexts = map[string]string{}
 	for name, from := range s.Build.Contexts {
 		if key, ok := strings.CutPrefix(from, compose.ServiceContext); !ok {
 			b.Contexts[name] = from
-		} else if base := stack.Service(key); base != nil && base.Build != nil {
-			b.Contexts[name] = compose.ImageContext + base.Build.Tag
+		} else if base := stack.ContextService(key); base != nil && base.Build != nil {
+			b.Contexts[name] = compose.ImageContext + o.exactImage(base)
 		}
 	}
 	return &b
+}
+
+// exactImage returns a name for a service's image that no other deploy can move, or its tag until one is known.
+func (o *Options) exactImage(s *compose.Service) string {
+	name := s.Build.Tag
+	if built := pointer.Value(o.byService[s.Key]).built; built != "" {
+		return built
+	}
+	if tag := o.tags[name]; tag != nil && tag.IsConfirmed() {
+		return name + "@" + tag.Found.Descriptor.Digest.String()
+	}
+	return name
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -13,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state/imagename"
@@ -33,8 +33,7 @@ type buildChooser struct {
 func chooseBuilds(
 	ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options,
 ) error {
-	builders := neededBuilders(stack, o)
-	if len(builders) == 0 {
+	if len(neededBuilders(stack, o)) == 0 {
 		return nil
 	}
 
@@ -47,133 +46,141 @@ func chooseBuilds(
 		c.deployed[s.Spec.Name] = s
 	}
 
+	// Each build that is chosen may need further images as its contexts.
 	var problems []error
-	for _, s := range builders {
+	decided := map[*compose.Service]bool{}
+	for {
+		open := slices.DeleteFunc(neededBuilders(stack, o), func(s *compose.Service) bool { return decided[s] })
+		if len(open) == 0 {
+			return errors.Join(append(problems, ctx.Err())...)
+		}
+
+		s := open[0]
+		decided[s] = true
 		source, err := c.sourceOf(ctx, s)
 		if err != nil {
 			problems = append(problems, fmt.Errorf("%sservice %s: %w", s.BuildAt, s.Key, err))
 			continue
 		}
 		o.addBuildable(s, source, imageOfSpec(c.deployed[s.Spec.Name].Spec))
-		o.recordBuilder(s)
 	}
-	return errors.Join(append(problems, ctx.Err())...)
 }
 
-// sourceOf returns where the image of a service with a build section comes from.
+// sourceOf returns where the image of a service with a build section comes from: it is built unless a registry has it.
 func (c *buildChooser) sourceOf(ctx context.Context, s *compose.Service) (imageSource, error) {
-	b := s.Build
 	if c.o.build {
 		return fromBuild, nil
 	}
-	if strings.Contains(b.Tag, "@") {
+	if strings.Contains(s.Build.Tag, "@") {
 		return fromRegistry, nil
 	}
 
-	// Whatever a registry has under a generated name is somebody else's.
-	asksForBuild := b.Alone || s.PullPolicy == compose.PullBuild
-	switch {
-	case asksForBuild:
-	case s.PullPolicy == compose.PullNever:
-		if known := c.lookUpInSwarm(ctx, b.Tag); known.Err == nil && !known.IsBuild() {
-			return fromSwarm, nil
-		}
-	default:
-		if needed, err := c.needsBuild(ctx, s); !needed {
+	if mayPull(s) {
+		if has, err := c.registryHas(ctx, s); has || err != nil {
 			return fromRegistry, err
 		}
 	}
-
-	isBuiltElsewhere := len(b.Missing) > 0 && !asksForBuild // only docker can build it
-	switch {
-	case !c.o.noBuild && !c.o.Sealed && !isBuiltElsewhere && image.HasContext(b):
-		return fromBuild, nil
-	case !c.o.noBuild && c.o.hasLostContext(s):
-		return fromBuild, fmt.Errorf("%s is missing or has no Dockerfile, but this checkout has built the image "+
-			"before: correct the build section, or add --no-build to deploy the newest build", b.Context)
-	case c.hasBuild(ctx, s):
-		return fromSwarm, nil
-	case (c.o.noBuild || c.o.Sealed) && !asksForBuild:
-		return fromRegistry, nil // the nodes may have it
-	case c.o.noBuild:
-		return fromSwarm, fmt.Errorf("the swarm has no build of %s: leave out --no-build", b.Tag)
+	if c.o.noBuild || c.o.Sealed {
+		return c.sourceWithoutBuild(ctx, s)
 	}
-	return fromBuild, nil // checkBuilds says why that is impossible
+	return fromBuild, nil
 }
 
-// needsBuild reports whether only a build can provide the image that a service names. As with Compose, any failure to
-// pull counts, because registries also deny access to names that they do not have. It refuses to replace a build with a
-// registry's image.
-func (c *buildChooser) needsBuild(ctx context.Context, s *compose.Service) (bool, error) {
-	have := c.deployed[s.Spec.Name]
-	keepsImage := hasImage(have, s.Build.Tag)
+// mayPull reports whether a registry may provide the image of a service with a build section. Whatever a registry has
+// under a generated name is somebody else's.
+func mayPull(s *compose.Service) bool {
+	return !s.Build.Alone && s.PullPolicy != compose.PullBuild && s.PullPolicy != compose.PullNever
+}
 
-	var tag *service.Tag
-	var err error
-	if keepsImage && c.o.Resolve != ResolveAlways {
-		tag = c.lookUpInSwarm(ctx, s.Build.Tag)
-	} else if tag, err = c.o.askRegistry(ctx, c.p, c.node, c.stack.Name, s.Build.Tag); err != nil {
+// sourceWithoutBuild is sourceOf for a deploy that builds nothing, and an image that no registry has.
+func (c *buildChooser) sourceWithoutBuild(ctx context.Context, s *compose.Service) (imageSource, error) {
+	name, have := s.Build.Tag, c.deployed[s.Spec.Name]
+	newest, otherStack := c.o.newestBuild(ctx, c.node, c.stack.Name, name)
+	hasBuild := newest.Err == nil || (hasImage(have, name) && !c.hasLostImage(ctx, have))
+
+	toBuild := "leave out --no-build"
+	if c.o.Sealed {
+		toBuild = "run `meshswarm deploy` in the project's directory"
+	}
+	toAdopt := fmt.Sprintf("to deploy that one, run `meshswarm image tag %s %[1]s` first", name)
+	switch {
+	case hasBuild && otherStack != "":
+		fmt.Fprintf(c.p.Err, "note: service %s gets this stack's build of %s, not the newer one of stack %s: %s\n",
+			s.Key, name, otherStack, toAdopt)
+		return fromEarlierBuild, nil
+	case hasBuild:
+		return fromEarlierBuild, nil
+	case otherStack != "":
+		return fromEarlierBuild, fmt.Errorf("the swarm's only build of %s is from stack %s: %s; %s", name, otherStack,
+			toBuild, toAdopt)
+	case mayPull(s):
+		return fromRegistry, nil // the nodes may have it
+	}
+	return fromEarlierBuild, fmt.Errorf("the swarm has no build of %s: %s", name, toBuild)
+}
+
+// registryHas reports whether a registry has the image that a service names. As with Compose, a failure counts as no,
+// because registries also deny access to names that they do not have, unless the swarm has got the image from there.
+func (c *buildChooser) registryHas(ctx context.Context, s *compose.Service) (bool, error) {
+	have := c.deployed[s.Spec.Name]
+	keepsTag := hasImage(have, s.Build.Tag)
+	if keepsTag && c.o.Resolve != ResolveAlways {
+		return c.runsPulledImage(ctx, have), nil
+	}
+
+	tag, err := c.o.askRegistry(ctx, c.p, c.node, c.stack.Name, s.Build.Tag)
+	if err != nil {
 		return false, err
 	}
 	if tag.IsConfirmed() {
-		return c.outranksRegistry(ctx, s, tag)
+		return c.acceptsRegistry(ctx, s, tag)
 	}
 
 	if c.o.deployer {
-		if own := c.lookUpInSwarm(ctx, s.Build.Tag); own.Err == nil {
+		if own, _ := c.o.newestBuild(ctx, c.node, c.stack.Name, s.Build.Tag); own.Err == nil {
 			tag = own
 		}
 	}
 	switch {
-	case tag.Err != nil && runsBuild(have.Spec):
-		return true, nil
-	case tag.Err != nil && keepsImage:
-		return c.hasLostImage(ctx, have), nil
-	case tag.Err != nil:
-		return !errdefs.IsConflict(tag.Err), nil // a busy registry may well have it
-	case tag.IsBuild():
-		return true, nil
+	case runsBuild(have.Spec):
+		return false, nil
+	case tag.Err == nil:
+		return tag.IsPulled(), nil
+	case keepsTag && strings.Contains(imageOfSpec(have.Spec), "@"):
+		return c.runsPulledImage(ctx, have), nil
 	}
-	return tag.IsPulled() && runsBuild(have.Spec), nil
+	return errdefs.IsConflict(tag.Err), nil // a busy registry may well have it
 }
 
-// outranksRegistry is needsBuild for a tag that a registry has. A service that runs a build goes on being built while
-// the registry has that same image.
-func (c *buildChooser) outranksRegistry(ctx context.Context, s *compose.Service, tag *service.Tag) (bool, error) {
+// runsPulledImage reports whether a deployed service has an image that was neither built nor loaded in the swarm.
+func (c *buildChooser) runsPulledImage(ctx context.Context, s swarm.Service) bool {
+	if runsBuild(s.Spec) {
+		return false
+	}
+	if known := service.LookUpInSwarm(ctx, c.node, imageOfSpec(s.Spec)); known.Err == nil {
+		return known.IsPulled()
+	}
+	return !c.hasLostImage(ctx, s)
+}
+
+// acceptsRegistry is registryHas for a tag that a registry has confirmed. A service that runs a build goes on being
+// built while the registry has that same image, and another image never replaces the build silently.
+func (c *buildChooser) acceptsRegistry(ctx context.Context, s *compose.Service, tag *service.Tag) (bool, error) {
 	have := c.deployed[s.Spec.Name].Spec
 	runs, theirs := imageOfSpec(have), tag.Found.Descriptor.Digest.String()
 	if s.PullPolicy == compose.PullAlways || runs == "" || strings.HasSuffix(runs, "@"+theirs) {
-		return false, nil
+		return true, nil
 	}
 
 	if runsBuild(have) && isImage(ctx, c.node, runs, theirs) {
-		return true, nil
+		return false, nil
 	}
 	isPinnedBuild := strings.Contains(runs, "@") && service.LookUpInSwarm(ctx, c.node, runs).IsUnpushed()
 	if !runsBuild(have) && !isPinnedBuild {
-		return false, nil
+		return true, nil
 	}
 	return false, fmt.Errorf("the registry's %s would replace the image that was built here: to go on building it, "+
 		"add --build or `pull_policy: build`; to run the registry's, write `pull_policy: always`", s.Build.Tag)
-}
-
-// lookUpInSwarm is service.LookUpInSwarm, for which a deployer's own image comes first.
-func (c *buildChooser) lookUpInSwarm(ctx context.Context, name string) *service.Tag {
-	if c.o.deployer {
-		if own, found, isThere := findInStack(ctx, c.node, c.stack.Name, name); isThere {
-			return service.SwarmsTag(own, found)
-		}
-	}
-	return service.LookUpInSwarm(ctx, c.node, name)
-}
-
-// hasBuild reports whether a service can do without a new build.
-func (c *buildChooser) hasBuild(ctx context.Context, s *compose.Service) bool {
-	have := c.deployed[s.Spec.Name]
-	if hasImage(have, s.Build.Tag) && !c.hasLostImage(ctx, have) {
-		return true
-	}
-	return c.lookUpInSwarm(ctx, s.Build.Tag).Err == nil
 }
 
 // hasImage reports whether a deployed service was given a tag, and got an image for it: a deploy has built or pinned

@@ -31,6 +31,8 @@ type imageManager struct {
 	status     int
 	// inSwarm is the managers' image, and origin is "built", "docker", "loaded" or "pulled".
 	inSwarm, origin string
+	// otherStack is the stack whose deploy has built inSwarm, if any. ownBuild is then the build of stack s.
+	otherStack, ownBuild string
 	// runs is the image of the deployed service s_web, or "".
 	runs     string
 	hasLogin bool
@@ -49,8 +51,9 @@ func (m *imageManager) own() *registry.DistributionInspect {
 	if m.origin != "pulled" {
 		found.Descriptor.MediaType = api.MediaTypeLocal
 	}
-	marks := map[string]string{"built": api.AnnotationUnpushed, "docker": api.AnnotationOfEngine}
-	found.Descriptor.Annotations[marks[m.origin]] = "true"
+	if m.origin == "built" {
+		found.Descriptor.Annotations[api.AnnotationUnpushed] = "true"
+	}
 	return &found
 }
 
@@ -75,6 +78,10 @@ func (m *imageManager) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		name := r.FormValue(api.ParamImage)
 		if name != m.tag && !strings.Contains(name, strings.Repeat(m.inSwarm, 12)) {
 			known.Image = nil
+		}
+		if m.otherStack != "" && r.FormValue(api.ParamBuiltFor) == "s" {
+			known.OtherStack = m.otherStack
+			known.Image = (&imageManager{inSwarm: m.ownBuild, origin: "built"}).own()
 		}
 		if m.hasLogin {
 			known.WithLogin = []string{"s_web"}
@@ -135,9 +142,13 @@ func TestImageOfService(t *testing.T) {
 		alone, both, named = "build: .", "build: ., image: acme/web:1", "image: acme/web:1"
 		builtAlone, built  = "s-web:latest-aaaaaaaaaaaa", "acme/web:1-aaaaaaaaaaaa"
 		builds, unchecked  = "a build", "cannot be checked"
+		withoutFiles       = "build: app, image: acme/web:1"
 		down               = http.StatusInternalServerError
 	)
 	pinned := func(letter string) string { return "acme/web:1@" + digestOf(letter) }
+	staging := func(ownBuild string) *imageManager {
+		return &imageManager{inSwarm: "b", origin: "built", otherStack: "staging", ownBuild: ownBuild}
+	}
 	for name, c := range map[string]struct {
 		web     string
 		o       Options
@@ -164,7 +175,11 @@ func TestImageOfService(t *testing.T) {
 			web: alone, o: Options{Sealed: true}, m: &imageManager{runs: builtAlone}, want: builtAlone,
 		},
 		"a checkout without the context": {
-			web: "build: app", m: &imageManager{inSwarm: "b", origin: "built"}, want: "s-web:latest@" + digestOf("b"),
+			web: "build: app", m: &imageManager{inSwarm: "b", origin: "built"}, want: "add --no-build",
+		},
+		"--no-build without the context": {
+			web: "build: app", o: Options{noBuild: true}, want: "s-web:latest@" + digestOf("b"),
+			m: &imageManager{inSwarm: "b", origin: "built"},
 		},
 		"a misspelled Dockerfile": {
 			web: "build: {dockerfile: Dockerfil}", m: &imageManager{runs: builtAlone}, want: "add --no-build",
@@ -178,11 +193,55 @@ func TestImageOfService(t *testing.T) {
 			web: both, m: &imageManager{runs: built, inSwarm: "a", origin: "built"}, want: builds,
 		},
 		"built by Compose": {web: both, m: &imageManager{inSwarm: "a", origin: "docker"}, want: builds},
-		"loaded":           {web: both, m: &imageManager{inSwarm: "a", origin: "loaded"}, want: pinned("a")},
-		"only docker can build it": {
-			web: "build: {ssh: [default]}, " + named, m: &imageManager{inSwarm: "a", origin: "docker"},
+		"loaded":           {web: both, m: &imageManager{inSwarm: "a", origin: "loaded"}, want: builds},
+		"loaded, with pull_policy: never": {
+			web: both + ", pull_policy: never", m: &imageManager{inSwarm: "a", origin: "loaded"}, want: builds,
+		},
+		"loaded and running, with --resolve-image changed": {
+			web: both, o: Options{Resolve: resolveChanged}, want: builds,
+			m: &imageManager{runs: pinned("a"), inSwarm: "a", origin: "loaded"},
+		},
+		"loaded, without the context": {
+			web: withoutFiles, m: &imageManager{inSwarm: "a", origin: "loaded"}, want: "add --no-build",
+		},
+		"loaded, with --no-build": {
+			web: withoutFiles, o: Options{noBuild: true}, m: &imageManager{inSwarm: "a", origin: "loaded"},
 			want: pinned("a"),
 		},
+		"only docker can build it": {
+			web: "build: {ssh: [default]}, " + named, m: &imageManager{inSwarm: "a", origin: "docker"},
+			want: "add --no-build",
+		},
+
+		"CI has only the Compose file": {web: withoutFiles, m: &imageManager{inRegistry: "c"}, want: pinned("c")},
+		"CI during an outage": {
+			web: withoutFiles, m: &imageManager{runs: pinned("b"), status: down}, want: pinned("b"),
+		},
+		"CI during an outage, with a pulled image": {
+			web: withoutFiles, m: &imageManager{inSwarm: "b", origin: "pulled"}, want: pinned("b"),
+		},
+		"CI without a login": {
+			web: withoutFiles, m: &imageManager{status: http.StatusForbidden}, want: "add --with-registry-auth",
+		},
+
+		"staging's build, without the context": {web: withoutFiles, m: staging("a"), want: "not a directory"},
+		"staging's build, with --no-build": {
+			web: both, o: Options{noBuild: true}, m: staging("a"), want: pinned("a"),
+		},
+		"staging's build, with --resolve-image never": {
+			web: both, o: Options{noBuild: true, Resolve: resolveNever}, m: staging("a"), want: pinned("a"),
+		},
+		"staging's build, in the dashboard": {web: both, o: Options{Sealed: true}, m: staging("a"), want: pinned("a")},
+		"only staging's build": {
+			web: both, o: Options{noBuild: true}, m: staging(""), want: "is from stack staging",
+		},
+		"only staging's build, in the dashboard": {
+			web: both, o: Options{Sealed: true}, m: staging(""), want: "run `meshswarm deploy`",
+		},
+		"staging's build, without a build section": {
+			web: named + ", pull_policy: never", m: staging("a"), want: pinned("b"),
+		},
+
 		"the build was pushed":  {web: both, m: &imageManager{runs: built, inRegistry: "a"}, want: builds},
 		"back to an older push": {web: both, m: &imageManager{runs: built, inRegistry: "c"}, want: "would replace"},
 		"from a pinned build": {
@@ -243,14 +302,49 @@ func TestImageOfService(t *testing.T) {
 	}
 }
 
+func TestMissingImagesAreNamedAtOnce(t *testing.T) {
+	plan, _ := (&imageManager{}).planImages(t,
+		"web: {image: acme/web:1, pull_policy: never}, db: {image: acme/db:1, pull_policy: never}", Options{})
+	got := fmt.Sprint(plan.chooseImages(t.Context()))
+	if !strings.Contains(got, "the image acme/web:1") || !strings.Contains(got, "the image acme/db:1") {
+		t.Errorf("the error is %q, want both images", got)
+	}
+}
+
+// The managers refuse all of a deployer's unshared images, so none of them may end the deploy before that.
+func TestUnsharedImageIsLeftToManagers(t *testing.T) {
+	m := &imageManager{status: http.StatusInternalServerError}
+	plan, _ := m.planImages(t, "web: {image: acme/web:1}", Options{Resolve: resolveNever})
+	plan.o.deployer = true
+	plan.o.Resolve = ResolveAlways
+	if err := plan.chooseImages(t.Context()); err != nil {
+		t.Errorf("the command refuses the image itself: %v", err)
+	}
+}
+
+// A checkout without the contexts does not miss the base of an image that it does not build.
+func TestBaseOfImageThatIsNotBuilt(t *testing.T) {
+	const services = `web: {image: acme/web:1, build: {context: app, additional_contexts: {base: "service:base"}}},
+		base: {build: base, profiles: [build]}`
+	if _, err := (&imageManager{inRegistry: "c"}).planImages(t, services, Options{}); err != nil {
+		t.Errorf("with the image in a registry: %v", err)
+	}
+	m := &imageManager{inSwarm: "a", origin: "built"}
+	if _, err := m.planImages(t, services, Options{noBuild: true}); err != nil {
+		t.Errorf("with --no-build: %v", err)
+	}
+}
+
 // A deploy of some services builds the images that they need, whichever service has the build section.
 func TestNeededBuilders(t *testing.T) {
 	stack := loadServices(t, `web: {build: ., image: app}, base: {build: .}, tools: {build: .}, other: {build: .},
 		worker: {image: app, pre_start: [{image: s-tools, command: migrate}]}`)
 	stack.Service("web").Build.Contexts = map[string]string{"base": compose.ServiceContext + "base"}
 
+	o := buildingAll(stack)
+	o.chosen = map[string]bool{"worker": true}
 	var got []string
-	for _, s := range neededBuilders(stack, &Options{chosen: map[string]bool{"worker": true}}) {
+	for _, s := range neededBuilders(stack, o) {
 		got = append(got, s.Key)
 	}
 	if want := "base tools web"; strings.Join(got, " ") != want {

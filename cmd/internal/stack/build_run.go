@@ -25,6 +25,13 @@ type stackBuilder struct {
 	node      *client.Client
 	engine    system.Info
 	hasChosen bool
+	// made has the latest finished build of each tag in the files, by its full name.
+	made map[string]madeTag
+}
+
+// madeTag is a tag as the node knows it, and the unique name of the build that has got it.
+type madeTag struct {
+	tag, unique string
 }
 
 // stackBuild is the finished build of a service.
@@ -48,7 +55,7 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 	if err != nil {
 		return err
 	}
-	b := &stackBuilder{p: p, stack: stack, o: o, node: node, engine: engine}
+	b := &stackBuilder{p: p, stack: stack, o: o, node: node, engine: engine, made: map[string]madeTag{}}
 	var done []stackBuild
 	for _, s := range services {
 		var build stackBuild
@@ -56,6 +63,9 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 			build = done[same]
 		} else {
 			build, err = b.build(ctx, s)
+		}
+		if err == nil {
+			err = b.checkBases(ctx, build)
 		}
 		if err == nil {
 			err = b.use(ctx, s, build)
@@ -93,6 +103,7 @@ func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuil
 	if err != nil {
 		return done, err
 	}
+	done.described.Planned = plan.At
 	if plan.Same != "" {
 		fmt.Fprintf(b.p.Out, "Image %s is up to date\n", s.Build.Tag)
 		done.id = plan.Same
@@ -107,7 +118,31 @@ func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuil
 	build.Service = s.Spec.Name
 	fmt.Fprintln(b.p.Out, "Building image", s.Build.Tag)
 	done.id, err = build.Run(ctx, b.p, b.node, b.o.Quiet)
+	done.described.Inputs = build.SentInputs()
 	return done, err
+}
+
+// checkBases refuses a build whose Dockerfile names an image of this deploy by a tag that has moved since. The builder
+// looks such a tag up only when the build gets its turn.
+func (b *stackBuilder) checkBases(ctx context.Context, build stackBuild) error {
+	for _, base := range build.described.Bases {
+		made, isOwn := b.made[fullName(base)]
+		isOverwritten := slices.ContainsFunc(build.described.Tags, func(tag string) bool {
+			return fullName(tag) == fullName(made.tag)
+		})
+		if !isOwn || isOverwritten {
+			continue
+		}
+
+		now := service.LookUpInSwarm(ctx, b.node, made.tag)
+		if now.Err != nil {
+			return now.Err
+		}
+		if !isImage(ctx, b.node, made.unique, now.Found.Descriptor.Digest.String()) {
+			return fmt.Errorf("another deploy has built its base %s at the same time: deploy again", base)
+		}
+	}
+	return nil
 }
 
 // moveTo goes on with the manager that has the stack's cache, if the command can reach it. It reports whether it does.
@@ -137,6 +172,10 @@ func (b *stackBuilder) use(ctx context.Context, s *compose.Service, build stackB
 		return err
 	}
 	b.o.byService[s.Key].built = tagged.Name
+	for i, tag := range append([]string{s.Build.Tag}, s.Build.Tags...) {
+		b.made[fullName(tag)] = madeTag{tag: build.described.Tags[i], unique: tagged.Name}
+	}
+
 	task, p := &s.Spec.TaskTemplate, tagged.Platform
 	task.ContainerSpec.Image = tagged.Name
 	task.Placement.Platforms = service.Platforms([]ocispec.Platform{{OS: p.OS, Architecture: p.Architecture}})

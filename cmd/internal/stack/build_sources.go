@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/imagename"
@@ -27,6 +26,8 @@ const (
 	fromBuild
 	// fromSwarm: the image that got the tag last on a manager. No registry is asked.
 	fromSwarm
+	// fromEarlierBuild: like fromSwarm, but never what only another stack's deploy has built.
+	fromEarlierBuild
 )
 
 // buildable is an image with a build section. It is known even if the deploy leaves out the service with that section.
@@ -80,7 +81,7 @@ func (c *imageChoices) builds(s *compose.Service) bool {
 }
 
 // neededBuilders returns the services with a build section whose images the chosen services need: for their tasks,
-// their hooks or their own builds.
+// their hooks, or the builds that have been chosen so far.
 func neededBuilders(stack *compose.Stack, o *Options) (builders []*compose.Service) {
 	needed := map[*compose.Service]bool{}
 	var visit func(s *compose.Service)
@@ -89,9 +90,12 @@ func neededBuilders(stack *compose.Stack, o *Options) (builders []*compose.Servi
 			return
 		}
 		needed[s] = true
+		if !o.builds(s) {
+			return
+		}
 		for from := range maps.Values(s.Build.Contexts) {
 			if key, ok := strings.CutPrefix(from, compose.ServiceContext); ok {
-				visit(stack.Service(key))
+				visit(stack.ContextService(key))
 			}
 		}
 	}
@@ -105,9 +109,11 @@ func neededBuilders(stack *compose.Stack, o *Options) (builders []*compose.Servi
 		}
 	}
 
-	for i := range stack.Services {
-		if s := &stack.Services[i]; needed[s] {
-			builders = append(builders, s)
+	for _, services := range [][]compose.Service{stack.InactiveBases, stack.Services} {
+		for i := range services {
+			if s := &services[i]; needed[s] {
+				builders = append(builders, s)
+			}
 		}
 	}
 	return builders
@@ -145,15 +151,12 @@ func runsBuild(spec swarm.ServiceSpec) bool {
 	return isBuildOf(imageOfSpec(spec), spec.Labels[compose.LabelImage])
 }
 
-// shortID matches the end of a name that imagename.Unique has made.
-var shortID = lazyregexp.New(`-[0-9a-f]{12}$`)
-
 // isBuildOf reports whether name is one that a deploy gives its builds of a tag.
 func isBuildOf(name, tag string) bool {
 	if stack := imagename.StackOf(name); stack != "" {
 		tag, _ = imagename.In(stack, tag) // Unique refuses the empty result of an error
 	}
-	unique, err := imagename.Unique(tag, "sha256:"+strings.TrimPrefix(shortID.FindString(name), "-"))
+	unique, err := imagename.Unique(tag, "sha256:"+imagename.ShortID(name))
 	return err == nil && unique == name
 }
 

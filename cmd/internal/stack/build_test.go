@@ -17,8 +17,10 @@ import (
 // buildingAll returns the options of a deploy that builds all images of a stack.
 func buildingAll(stack *compose.Stack) *Options {
 	var o Options
-	for _, s := range neededBuilders(stack, &o) {
-		o.addBuildable(s, fromBuild, "")
+	for i := range stack.Services {
+		if s := &stack.Services[i]; s.Build != nil {
+			o.addBuildable(s, fromBuild, "")
+		}
 	}
 	return &o
 }
@@ -38,7 +40,7 @@ func TestBuildOrder(t *testing.T) {
 		order, err := buildOrder(&stack, buildingAll(&stack))
 		got := fmt.Sprintln(err)
 		for _, s := range order {
-			got += s.Key + " " + resolveContexts(&stack, s).Contexts["base"] + ", "
+			got += s.Key + " " + resolveContexts(&stack, s, &Options{}).Contexts["base"] + ", "
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%v: %s", bases, got)
@@ -119,7 +121,8 @@ func TestDashboardBuildsNothing(t *testing.T) {
 	defer node.Close()
 	stack := loadServices(t, "alone: {build: .}, named: {build: ., image: i}")
 	err = checkBuilds(t.Context(), &command.Program{Manager: node}, node, stack, &Options{Sealed: true})
-	if got := fmt.Sprint(err); !strings.Contains(got, "service alone has a build") || strings.Contains(got, "named") {
+	got := fmt.Sprint(err)
+	if !strings.Contains(got, "service alone: the swarm has no build") || strings.Contains(got, "named") {
 		t.Errorf("got %v", err)
 	}
 }

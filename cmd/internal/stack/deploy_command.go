@@ -32,7 +32,7 @@ The leader carries out the deploy, so Ctrl-C only stops watching. The exit code 
 		Flags: append(slices.Concat(o.sourceFlags(), o.fileFlags()),
 			flags.Bool(&o.adopt, "adopt-defaults",
 				"Give a stack from an earlier version today's defaults; with --dry-run, list them"),
-			flags.Bool(&o.build, "build", "Also build the images that a registry has, or that were loaded"),
+			flags.Bool(&o.build, "build", "Also build the images that a registry has"),
 			flags.Given(&detach, "detach,d", "Do not wait for the outcome"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
 			flags.Bool(&o.noBuild, "no-build", "Build nothing, and use the newest builds"),

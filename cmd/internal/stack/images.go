@@ -2,6 +2,7 @@ package stack
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,25 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/state/imagename"
 )
+
+// chooseImages runs chooseImage for all services. Its error names all images that are missing.
+func (plan *stackPlan) chooseImages(ctx context.Context) error {
+	var problems []error
+	for i := range plan.stack.Services {
+		s := &plan.stack.Services[i]
+		var have *swarm.ServiceSpec
+		if deployed, exists := plan.have.services[s.Spec.Name]; exists {
+			have = &deployed.Spec
+		}
+
+		err := plan.chooseImage(ctx, s, have)
+		problems = append(problems, err)
+		if err != nil && !errdefs.IsNotFound(err) {
+			break // every other service would wait for the same registry
+		}
+	}
+	return errors.Join(problems...)
+}
 
 // chooseImage gives a service the image that was built for it, or pins its tag to the image that it means now. If
 // --resolve-image says not to ask, a service whose tag is unchanged keeps the image that it has.
@@ -42,8 +62,11 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 		return err
 	}
 
-	built := plan.o.sourceOf(s) == fromBuild // only in a dry run, which builds nothing
-	if plan.o.resolves(user.Unchanged) && !pinned && !built {
+	source := plan.o.sourceOf(s)
+	built := source == fromBuild // only in a dry run, which builds nothing
+	// By its tag alone, a node could find another stack's build.
+	mustPin := source == fromEarlierBuild && !user.Unchanged
+	if (mustPin || plan.o.resolves(user.Unchanged)) && !pinned && !built {
 		return plan.pinImage(ctx, s, user)
 	}
 	if user.Unchanged {
@@ -115,6 +138,11 @@ func (plan *stackPlan) pinImage(ctx context.Context, s *compose.Service, user se
 	}
 
 	choice, err := tag.Choose(ctx, plan.p, plan.node, user)
+	isUnshared := plan.o.deployer && !user.Unchanged && tag.Err != nil && !errdefs.IsConflict(tag.Err)
+	if err != nil && isUnshared {
+		fmt.Fprintf(plan.p.Err, "note: the tag %s was not found: %s\n", tag.Name, tag.Why())
+		return ctx.Err() // the managers refuse all of a deployer's tags without a digest at once
+	}
 	if err != nil {
 		return fmt.Errorf("%s%w", at(s), err)
 	}

@@ -75,8 +75,9 @@ func (plan *stackPlan) hookImage(
 	}
 	source := pointer.Value(plan.o.byName[fullName(name)]).source
 	resolves := plan.o.Resolve == ResolveAlways || (plan.o.Resolve == resolveChanged && present == "")
+	resolves = resolves || (source == fromEarlierBuild && present == "")
 	if source != fromBuild && (resolves || plan.o.deployer) {
-		if s.PullPolicy == compose.PullNever {
+		if source == fromRegistry && s.PullPolicy == compose.PullNever {
 			source = fromSwarm
 		}
 		if exact, err := plan.resolveHook(ctx, name, present, source); exact != "" || err != nil {
@@ -113,12 +114,13 @@ func (plan *stackPlan) resolveHook(ctx context.Context, name, present string, so
 	}
 	if tag.Err != nil && plan.o.deployer {
 		if own, built, isBuilt := findInStack(ctx, plan.node, plan.stack.Name, name); isBuilt {
-			name, tag = own, service.SwarmsTag(own, built)
+			tag = service.SwarmsTag(own, built)
 		}
 	}
 	if tag.Err != nil {
 		return "", nil
 	}
+	name = tag.Name
 
 	digest := tag.Found.Descriptor.Digest.String()
 	if isBuildOf(present, name) && isImage(ctx, plan.node, present, digest) {

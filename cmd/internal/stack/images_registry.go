@@ -16,10 +16,29 @@ import (
 
 // lookUp asks which image a name means, for a source other than fromBuild.
 func (plan *stackPlan) lookUp(ctx context.Context, name string, source imageSource) (*service.Tag, error) {
-	if source == fromSwarm {
+	switch source {
+	case fromSwarm:
 		return service.LookUpInSwarm(ctx, plan.node, name), ctx.Err()
+	case fromEarlierBuild:
+		newest, _ := plan.o.newestBuild(ctx, plan.node, plan.stack.Name, name)
+		return newest, ctx.Err()
 	}
 	return plan.o.askRegistry(ctx, plan.p, plan.node, plan.stack.Name, name)
+}
+
+// newestBuild returns the newest image with a name that was not built by another stack's deploy. otherStack is set if
+// that stack has built a newer one.
+func (o *Options) newestBuild(
+	ctx context.Context, node *client.Client, stack, name string,
+) (_ *service.Tag, otherStack string) {
+	if o.deployer {
+		if own, found, isThere := findInStack(ctx, node, stack, name); isThere {
+			return service.SwarmsTag(own, found), ""
+		}
+		return service.LookUpInSwarm(ctx, node, name), ""
+	}
+	known, err := api.New(node).NewestBuild(ctx, stack, name)
+	return service.KnownInSwarm(name, known, err), known.OtherStack
 }
 
 // askRegistry asks once for each image of a stack.

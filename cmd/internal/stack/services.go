@@ -27,9 +27,11 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		return err
 	}
 
-	plan.keepBuilders()
 	plan.applyDefaults()
 	plan.linkVolumes()
+	if err := plan.chooseImages(ctx); err != nil {
+		return err
+	}
 	for i := range plan.stack.Services {
 		s := &plan.stack.Services[i]
 		plan.useVersions(s.Spec.TaskTemplate.ContainerSpec)
@@ -41,9 +43,6 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		old := &have.Spec
 		if !there {
 			old = nil
-		}
-		if err := plan.chooseImage(ctx, s, old); err != nil {
-			return err
 		}
 		if err := plan.renewUnnamed(ctx, &s.Spec, old); err != nil {
 			return err
