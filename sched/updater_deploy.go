@@ -14,7 +14,7 @@ import (
 
 // This file has the rules by which an update takes the rest of its deploy into account.
 
-// firstTries is how often a task may crash while another service starts, as in a first deploy (deploy.MaxAttempts).
+// firstTries is how often a task may crash while another service starts, as in a first deploy.
 const firstTries = 3
 
 // endedWell reports whether a task of a deploy has exited with code 0, and its service is one that may.

@@ -45,6 +45,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "deploy-request", goldentest.JSON[DeployRequest]())
 	goldentest.Check(t, "stack-check", goldentest.JSON[StackCheck]())
 	goldentest.Check(t, "stack-volume", goldentest.JSON[StackVolume]())
+	goldentest.Check(t, "verdict", goldentest.JSON[Verdict]())
 	goldentest.Check(t, "egress", goldentest.JSON[Egress]())
 	goldentest.Check(t, "access-update", goldentest.JSON[AccessUpdate]())
 	goldentest.Check(t, "access-updated", goldentest.JSON[AccessUpdated]())

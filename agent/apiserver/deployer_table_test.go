@@ -97,6 +97,7 @@ var deployerTable = []deployerRow{
 	{"POST /configs/<config>/update?version=<config version>", `{"Name":"<stack>_conf",` + ownLabel + `}`, 200, ""},
 	{"POST /services/<service>/update?version=<version>", webSpec, 200, ""},
 	{"GET /meshswarm/services/<service>/egress", "", 200, "{}"},
+	{"GET /meshswarm/services/<service>/verdict?change=scale&replicas=1", "", 200, "SpecVersion"},
 	{"POST /services/create", newSpec, 201, "ID"},
 	{"POST /secrets/create", `{"Name":"<stack>_new","Data":"eA==",` + ownLabel + `}`, 201, "ID"},
 	{"POST /configs/create", `{"Name":"<stack>_new","Data":"eA==",` + ownLabel + `}`, 201, "ID"},

@@ -68,6 +68,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /pinned/n1":                    func() { c.Pinned(ctx, "n1") },
 		"GET /services/web/explain":         func() { c.Explain(ctx, "web") },
 		"GET /services/web/egress":          func() { c.Egress(ctx, "web") },
+		"GET /services/web/verdict":         func() { c.Verdict(ctx, "web", api.AwaitedChange{}) },
 		"GET /runs":                         func() { c.Runs(ctx) },
 		"POST /services/web/run":            func() { c.Run(ctx, "web") },
 		"POST /services/web/rebalance":      func() { c.Rebalance(ctx, "web") },

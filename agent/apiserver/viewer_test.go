@@ -74,6 +74,7 @@ var accessTable = []accessRow{
 	{"viewer", "GET /meshswarm/sites/authority", `"Cert":"PEM"`, false},
 	{"viewer", "GET /meshswarm/access/self", `"Role":"viewer"`, false},
 	{"viewer", "GET /meshswarm/services/web/explain", `"Filter":"constraints"`, true},
+	{"viewer", "GET /meshswarm/services/web/verdict?change=update", `"Service":"web"`, true},
 	{"viewer", "GET /meshswarm/stats", "", false},
 	{"viewer", "GET /meshswarm/stats/services/web", "", false},
 	{"viewer", "GET /meshswarm/stats/nodes/node1", "", false},

@@ -138,7 +138,7 @@ func (r *run) hooksPassed(s *Service) (bool, *failure) {
 		return true, nil
 	}
 	ownUpdateFailed := r.change(s.Spec.Name) != nil && updateFailure(s) != nil
-	if f.ofHook || ownUpdateFailed {
+	if f.ofHook() || ownUpdateFailed {
 		return false, f
 	}
 	return true, nil

@@ -8,7 +8,8 @@
 //	the run       queue.go decides which deploy of a stack runs; step.go makes its steps; await.go has the conditions;
 //	              overtake.go makes later steps while one waits
 //	the outcome   judge.go judges one service by its tasks (tasks.go) and sites (sites.go); verify.go judges the
-//	              deploy; last_lines.go chooses what to show of a failed task's log
+//	              deploy, and one_service.go a command's change; last_lines.go chooses what to show of a failed task's
+//	              log
 //	undoing       undo.go, with guards.go and data.go for what it must not take back; files.go for shared files
 //	the history   history.go
 //	stack stop    stopped.go has what a stop means for a deploy, and a deploy for a stopped stack

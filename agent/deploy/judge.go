@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -26,6 +27,8 @@ type verdict struct {
 	failure *failure
 	// running counts the tasks that run or have completed, out of wanted. completed counts only the latter.
 	running, completed, wanted int
+	// monitor is for how much longer the running tasks have to keep running.
+	monitor time.Duration
 	// starting is when a task entered the state starting; zero if no task is in that state.
 	starting time.Time
 	// detail says what the service waits for. warnings are problems of tasks that run anyway.
@@ -44,10 +47,17 @@ func (v verdict) hasCompleted() bool {
 // failure is why a deploy has failed.
 type failure struct {
 	summary reason.Message
-	// ofHook is set if a pre_start hook has ended the service's update.
-	ofHook bool
+	kind    api.FailureKind
 	state.DeployFailure
 }
+
+func (f *failure) as(kind api.FailureKind) *failure {
+	f.kind = kind
+	return f
+}
+
+// ofHook reports whether a pre_start hook has ended the service's update.
+func (f *failure) ofHook() bool { return f.kind == api.HookFailed }
 
 // failureOf formats the summary with reason.Sprintf, so plain arguments are public.
 func failureOf(s *Service, t *Task, format string, args ...any) *failure {
@@ -59,7 +69,8 @@ func failureOf(s *Service, t *Task, format string, args ...any) *failure {
 	return f
 }
 
-// judge returns the verdict on a service of a deploy. It is the only function that decides whether a service works.
+// judge returns the verdict on a service. It is the only function that decides whether a service works, for deploys
+// and for the commands that change one service.
 func (r *run) judge(s *Service) verdict {
 	c := r.change(s.Spec.Name)
 	since := r.Began
@@ -107,16 +118,23 @@ func (r *run) judge(s *Service) verdict {
 
 // updateFailure returns the failure of an update that the scheduler has paused or rolled back, or nil.
 func updateFailure(s *Service) *failure {
-	var message reason.Message
+	message, kind := s.updateMessage(), api.RolledBack
 	switch pointer.Value(s.UpdateStatus).State {
-	case swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused, swarm.UpdateStateRollbackStarted:
-		message = s.updateMessage()
+	case swarm.UpdateStatePaused:
+		kind = api.UpdatePaused
+	case swarm.UpdateStateRollbackPaused:
+		kind = api.RollbackPaused
+	case swarm.UpdateStateRollbackStarted:
 	case swarm.UpdateStateRollbackCompleted:
 		cause := cmp.Or(s.Reasons.Of(s.RollbackCause), reason.Public("a failure"))
 		message = reason.Sprintf("update rolled back due to %s", cause)
 	default:
 		return nil
 	}
+	if message.Code == reason.HookFailed {
+		kind = api.HookFailed
+	}
+
 	var last *Task
 	for i, t := range s.Tasks {
 		tooSlow := t.ID == message.ID
@@ -126,8 +144,7 @@ func updateFailure(s *Service) *failure {
 			last = &s.Tasks[i]
 		}
 	}
-	f := failureOf(s, last, "service %s: %s", s.Spec.Name, message)
-	f.ofHook = message.Code == reason.HookFailed
+	f := failureOf(s, last, "service %s: %s", s.Spec.Name, message).as(kind)
 	if last != nil && last.failed() { // for a task that was too slow, the message has the cause
 		f.Cause = fmt.Sprintf("task %s (%s): %s", last.name(s), last.Status.State, Reason(&last.Task))
 	}
@@ -158,9 +175,7 @@ func (r *run) count(s *Service, since time.Time) verdict {
 	places := s.places()
 	v := verdict{wanted: wantedTasks(s, places)}
 	isJob := state.ModeOf(s.Spec.Mode).Job()
-	monitor := cmp.Or(pointer.Value(s.Spec.UpdateConfig).Monitor, state.DefaultMonitor)
 	monitored := pointer.Value(pointer.Value(s.UpdateStatus).CompletedAt)
-	stable := true
 	for _, p := range places {
 		t, previous := p.current(), p.lastEnded()
 		betweenRounds := !isJob && previous != nil && r.endedWell(s, *previous)
@@ -172,8 +187,10 @@ func (r *run) count(s *Service, since time.Time) verdict {
 			v.running++
 		case t.runs() && !isJob:
 			v.running++
-			passedMonitor := r.sw.Now.Sub(t.Since) >= monitor || t.CreatedAt.Before(monitored) || betweenRounds
-			stable = stable && passedMonitor
+			wasMonitored := t.CreatedAt.Before(monitored) && t.Crashes == 0
+			if !wasMonitored && !betweenRounds {
+				v.monitor = max(v.monitor, s.monitor()-r.sw.Now.Sub(t.Since))
+			}
 			if warning := t.warning(s); warning != "" && !slices.Contains(v.warnings, warning) {
 				v.warnings = append(v.warnings, warning)
 			}
@@ -190,7 +207,7 @@ func (r *run) count(s *Service, since time.Time) verdict {
 		}
 	}
 	if v.running >= v.wanted {
-		v.ready = stable
+		v.ready = v.monitor == 0
 		v.failure = nil
 		v.detail = "checking that they keep running"
 	}
@@ -244,7 +261,7 @@ func taskFailure(s *Service, last *Task, times int) *failure {
 		why += "; " + state.OneShotRemedy
 	}
 	return failureOf(s, last, "service %s does not %s: task %s ended %s (%s): %s", s.Spec.Name, goal, last.name(s),
-		often, last.Status.State, reason.Foreign(why))
+		often, last.Status.State, reason.Foreign(why)).as(api.TasksFail)
 }
 
 // mayNeedOthers reports whether a service that keeps crashing gets more tries, because it may need another service of
@@ -290,27 +307,40 @@ func (s *Service) isWarmingUp(c state.ServiceChange, now time.Time) bool {
 	})
 }
 
+// monitor returns for how long a new task of the service has to run.
+func (s *Service) monitor() time.Duration {
+	return cmp.Or(pointer.Value(s.Spec.UpdateConfig).Monitor, state.DefaultMonitor)
+}
+
 // startPeriod returns the start period of the service's health check, or 0.
 func (s *Service) startPeriod() time.Duration {
 	return pointer.Value(pointer.Value(s.Spec.TaskTemplate.ContainerSpec).Healthcheck).StartPeriod
 }
 
 // overdue returns the failure of a service whose tasks have not come to run within its update timeout, or nil. A job
-// may take as long as it needs.
+// may take as long as it needs, unless it only waits for a node.
 func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
-	limit := state.UpdateTimeout(s.Spec.Labels) + s.startPeriod()
+	isJob := state.ModeOf(s.Spec.Mode).Job()
+	isBusy := false
 	var waiting *Task
 	for i, t := range s.Tasks {
-		if (t.isHook() || t.runs()) && t.Since.After(since) {
+		hasAdvanced := t.isHook() || t.runs() || (isJob && t.ended())
+		if hasAdvanced && t.Since.After(since) {
 			since = t.Since // the time of hooks and of a slow rollout is not the next task's
 		}
-		if t.UpToDate && t.wanted() && !t.runs() {
+		if t.UpToDate && t.wanted() && !t.runs() && !t.ended() {
 			waiting = &s.Tasks[i]
 		}
+		isBusy = isBusy || (t.wanted() && !t.ended() && !t.unplaceable())
 	}
-	if state.ModeOf(s.Spec.Mode).Job() || r.sw.Now.Sub(since) < limit {
+
+	limit := state.UpdateTimeout(s.Spec.Labels) + s.startPeriod()
+	mayGoOn := isJob && (isBusy || waiting == nil)
+	if mayGoOn || r.sw.Now.Sub(since) < limit {
 		return nil
 	}
+
+	why := cmp.Or(detail, "see `meshswarm service explain "+s.Spec.Name+"`")
 	return failureOf(s, waiting, "service %s does not converge: not all its tasks run after %s: %s", s.Spec.Name, limit,
-		reason.Foreign(cmp.Or(detail, "see `meshswarm service explain "+s.Spec.Name+"`")))
+		reason.Foreign(why)).as(api.Overdue)
 }

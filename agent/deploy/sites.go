@@ -93,19 +93,25 @@ func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	v.detail = t.Status.Err
 	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > api.ListenWait {
 		warning := reason.TaskErr(&t.Task)
-		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, warning, formerPort(s, warning.Port))
+		hint := r.portHint(s, warning.Port)
+		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, warning, hint).as(api.SiteUnserved)
 	}
 }
 
-// formerPort returns the hint for a site whose port is not served. It names the site's previous port, if that differs.
-func formerPort(s *Service, port uint16) string {
+// portHint returns the hint for a site whose port is not served. It names the site's previous port, if that differs.
+func (r *run) portHint(s *Service, port uint16) string {
+	change, hint := "deploy", "check the port in x-web"
+	if r.d.Stack == "" {
+		change, hint = "update", "check the site's port"
+	}
+
 	for _, site := range state.SitesOf(s.Spec.Labels) {
 		for _, old := range state.SitesOf(pointer.Value(s.PreviousSpec).Labels) {
 			moved := old.Route() == site.Route() && old.Port != 0 && old.Port != site.Port
 			if moved && site.Port == port {
-				return fmt.Sprintf("until this deploy, %s used port %d; check the port in x-web", old.Route(), old.Port)
+				return fmt.Sprintf("until this %s, %s used port %d; %s", change, old.Route(), old.Port, hint)
 			}
 		}
 	}
-	return "check the port in x-web"
+	return hint
 }

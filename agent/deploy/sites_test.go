@@ -17,7 +17,8 @@ func TestUnservedSiteNamesItsFormerPort(t *testing.T) {
 		"other.test:80": "check the port in x-web",
 	} {
 		s := &Service{Spec: *spec("shop.test:8080"), PreviousSpec: spec(before)}
-		if got := formerPort(s, 8080); got != want {
+		r := &run{d: &state.Deploy{Stack: "shop"}}
+		if got := r.portHint(s, 8080); got != want {
 			t.Errorf("after %s: %q, want %q", before, got, want)
 		}
 	}

@@ -14,14 +14,14 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// MaxAttempts is how often the tasks of one slot or node may fail in a row before their service counts as failed.
-const MaxAttempts = 3
+// maxAttempts is how often the tasks of one slot or node may fail in a row before their service counts as failed.
+const maxAttempts = 3
 
-// Attempts returns how many tasks of one slot or node may end as last did before a service with this spec counts as
+// attempts returns how many tasks of one slot or node may end as last did before a service with this spec counts as
 // failed.
-func Attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
+func attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
 	policy := pointer.Value(spec.TaskTemplate.RestartPolicy)
-	limit := MaxAttempts
+	limit := maxAttempts
 	if n := pointer.Value(policy.MaxAttempts); n > 0 {
 		limit = min(limit, int(n)+1)
 	}
@@ -197,7 +197,7 @@ func (r *run) placeFailure(s *Service, p place, since time.Time) (last *Task, ti
 		return nil, 0
 	}
 	failedForGood := givenUp && last.ID == newest.ID
-	keepsFailing := !givenUp && times >= Attempts(&s.Spec, &last.Task)
+	keepsFailing := !givenUp && times >= attempts(&s.Spec, &last.Task)
 	if failedForGood || keepsFailing {
 		return last, times
 	}

@@ -46,7 +46,7 @@ func testPortOnly(t *testing.T, l *lab.Lab) {
 			"moved.test:9000 moved", 1, "update rolled back due to a site's new port", "does not listen on port 9000"))
 	})
 	const update = "service update --quiet --label-add meshswarm.update.probe="
-	expect(t, l, "", update+"false --web-add moved.test:9000 moved", 0)
+	expect(t, l, "", update+"false --detach --web-add moved.test:9000 moved", 0)
 	expect(t, l, "", update+"true --web-add moved.test:8080 moved", 0)
 	l.LoadSite(t, 0, "moved.test", "/name")() // it waits until the site answers at every node
 }

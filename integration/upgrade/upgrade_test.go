@@ -58,12 +58,12 @@ func TestUpgrade(t *testing.T) {
 	// As docs/reference/swarm.md says for slow machines: otherwise tasks would move if a node takes long to restart.
 	u.On(t, 1, "swarm", "update", "--dispatcher-heartbeat", "10s")
 	u.On(t, 1, "network", "create", "--attachable", "--label", "kept=yes", "shop")
-	u.On(t, 1, "service", "create", "--name", "kept", "--mode", "global", "--network", "shop", "--publish", "8200:8080",
-		"--env", "KEPT=yes",
+	u.await(t, 1, "service", "create", "--name", "kept", "--mode", "global", "--network", "shop",
+		"--publish", "8200:8080", "--env", "KEPT=yes",
 		"--mount", "type=volume,source=upgrade-kept,target=/data", "--stop-grace-period", "5s",
 		"--update-monitor", "1ms", images.Probe)
-	u.On(t, 1, "service", "create", "--name", "web", "--replicas", "2", "--network", "shop", "--update-monitor", "1ms",
-		"--env", "STEP=0", images.Probe)
+	u.await(t, 1, "service", "create", "--name", "web", "--replicas", "2", "--network", "shop",
+		"--update-monitor", "1ms", "--env", "STEP=0", images.Probe)
 	containers := func() string {
 		return u.OnEngine(t, "ps", "--no-trunc", "--format", "{{.ID}} {{.Names}}",
 			"--filter", u.SwarmFilter(t), "--filter", "label=com.docker.swarm.service.name=kept")
@@ -235,12 +235,27 @@ func (u *upgrade) knowsLevel(t *testing.T, i int) {
 	})
 }
 
+// await runs a command that waits for a service through node i. If the managers are too old for that, the command
+// says so, and the last release's command takes its place.
+func (u *upgrade) await(t *testing.T, i int, args ...string) {
+	t.Helper()
+
+	args = append([]string{"-H", u.Socket(i)}, args...)
+	out, err := u.Run(args...)
+	if err != nil && strings.Contains(out, "`meshswarm upgrade`, or add --detach. Nothing was changed") {
+		out, err = lab.Command(u.released, nil, args...)
+	}
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, out)
+	}
+}
+
 // change creates, changes and removes objects through node i. Then all managers must show the same objects.
 func (u *upgrade) change(t *testing.T, i int) {
 	t.Helper()
 	u.steps++
 	step := func(name string) string { return fmt.Sprintf("%s%d", name, u.steps) }
-	u.On(t, i, "service", "update", "--env-add", step("STEP="), "web")
+	u.await(t, i, "service", "update", "--env-add", step("STEP="), "web")
 	u.On(t, i, "service", "create", "--detach", "--name", step("job"), "--mode", "replicated-job", "--replicas", "1",
 		images.Probe, "/probe", "fail", "0")
 	u.On(t, i, "node", "update", "--label-add", step("step="), fmt.Sprintf("node%d", 1+u.steps%4))
@@ -257,10 +272,10 @@ func (u *upgrade) change(t *testing.T, i int) {
 	if *wholeUpgrade {
 		u.On(t, i, "network", "create", "--ipv6", step("net"))
 		u.pipe(t, i, step("config"), "config", "create", step("c"), "-")
-		u.On(t, i, "service", "create", "--name", step("all"), "--network", step("net"), "--config", step("c"),
+		u.await(t, i, "service", "create", "--name", step("all"), "--network", step("net"), "--config", step("c"),
 			"--update-monitor", "1ms", images.Probe)
-		u.On(t, i, "service", "scale", step("all=")[:len("all")]+fmt.Sprint(u.steps)+"=3")
-		u.On(t, i, "service", "rollback", step("all"))
+		u.await(t, i, "service", "scale", step("all=")[:len("all")]+fmt.Sprint(u.steps)+"=3")
+		u.await(t, i, "service", "rollback", step("all"))
 		u.On(t, i, "swarm", "update", "--task-history-limit", fmt.Sprint(u.steps))
 	}
 	lab.Eventually(t, time.Minute, fmt.Sprintf("step %d in the tasks of web", u.steps), func() error {

@@ -32,9 +32,11 @@ import (
 //	deploy partial: SERVICES            a deploy of named services
 //	deploy rollback: SERVICES           the request of a rollback to the first deploy
 //	wait [DURATION]                     wait for a time, or until all deploys have ended
-//	set SERVICE IMAGE, scale SERVICE N, unlabel SERVICE KEY, rm SERVICE    changes by hand
+//	set SERVICE IMAGE, scale SERVICE N, unlabel SERVICE KEY, roll-back SERVICE, rm SERVICE    changes by hand
 //	bring SERVICE VERSION               give one service other files by hand
 //	stop [force], start, states         stop or start the stack, or print the tasks and labels that clients see
+//	verdict SERVICE [CHANGE]            wait for the outcome of a change by hand, as a command does
+//	edit: SERVICE                       give a service another spec by hand
 //	elect                               replace the leader
 //	show, messages, status              print the history and the services, the last output, or the failed deploys
 //	progress, took                      print what the last deploy waits for, or how long it has taken, to 10 s
@@ -133,6 +135,12 @@ func (w *world) command(line string) (results []string) {
 		err = w.backend.start(testStack)
 	case "states":
 		results = w.showStates()
+	case "verdict":
+		results = w.awaitVerdict(words[1], api.AwaitedChange{Kind: api.ChangeKind(strings.Join(words[2:], ""))})
+	case "edit":
+		err = w.edit(services)
+	case "roll-back":
+		err = w.rollBackByHand(words[1])
 	case "elect":
 		w.elect()
 	case "show":

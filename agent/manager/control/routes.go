@@ -53,6 +53,7 @@ func (b *Backend) Handlers() map[*api.Route]httputils.APIFunc {
 		api.RouteNodePinned:     b.handler(http.StatusOK, request.pinnedTasks),
 		api.RouteExplain:        b.handler(http.StatusOK, request.explainService),
 		api.RouteEgress:         b.handler(http.StatusOK, request.serviceEgress),
+		api.RouteVerdict:        b.handler(http.StatusOK, request.serviceVerdict),
 		api.RouteRebalance:      b.handler(http.StatusOK, request.rebalance),
 		api.RouteRuns:           b.handler(http.StatusOK, request.listRuns),
 		api.RouteRun:            b.handler(http.StatusOK, request.startRun),

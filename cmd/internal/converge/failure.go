@@ -6,140 +6,106 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/pointer"
-	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
-
-// patience is how long a command keeps retrying while the managers do not answer.
-const patience = time.Minute
-
-// Hiccup reports whether a request that only reads is worth repeating, as during an election. heard is when the
-// managers have last answered.
-func Hiccup(err error, heard time.Time) bool {
-	return (errdefs.IsUnavailable(err) || lostConnection(err)) && time.Since(heard) < patience
-}
-
-// lostConnection reports whether a request got no complete answer, through Docker's client or ours.
-func lostConnection(err error) bool {
-	if client.IsErrConnectionFailed(err) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return true
-	}
-	_, isNetwork := errors.AsType[net.Error](err)
-	return isNetwork && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
-}
-
-// persistentFailure returns an error if a slot has failed so often since the first poll, or in such a way, that the
-// user has to act.
-func (w *Watch) persistentFailure(s *snapshot) error {
-	first := w.before == nil
-	if first {
-		w.before, w.failures = map[string]bool{}, map[string]swarm.Task{}
-	}
-	failed := map[state.Place][]swarm.Task{}
-	alive := map[state.Place]bool{}
-	for _, t := range s.tasks {
-		key := placeOf(t)
-		completedJob := isJob(s.service) && t.Status.State == swarm.TaskStateComplete
-		works := live(t) && (!Ended(t.Status.State) || completedJob)
-		switch {
-		case works, deploy.Finished(&s.service.Spec, &t):
-			alive[key] = true
-		case !Ended(t.Status.State) || t.Status.State == swarm.TaskStateShutdown:
-		case first && t.CreatedAt.Before(w.since.Add(-state.DefaultMonitor)):
-			w.before[t.ID] = true
-		case !w.before[t.ID]:
-			w.failures[t.ID] = t
-		}
-	}
-	for _, t := range w.failures {
-		failed[placeOf(t)] = append(failed[placeOf(t)], t)
-	}
-	for key, list := range failed {
-		slices.SortFunc(list, func(a, b swarm.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })
-		last := list[len(list)-1]
-		if len(list) >= deploy.Attempts(&s.service.Spec, &last) && (!alive[key] || len(list) >= deploy.MaxAttempts) {
-			w.Failed = &last
-			return w.failure(s, last, len(list))
-		}
-	}
-	return nil
-}
-
-// rollbackCommand returns the command that undoes the last change of a service.
-func rollbackCommand(s swarm.Service) string { return "meshswarm service rollback " + s.Spec.Name }
-
-// askRollbackReason asks for the cause of a rollback that has ended between two polls. Swarm's message lacks it.
-func (w *Watch) askRollbackReason(ctx context.Context, s *snapshot) {
-	if !w.rollbackReason.Empty() {
-		return
-	}
-	if stats, err := api.New(w.node).Stats(ctx); err == nil && stats.Rollbacks[s.service.ID] != "" {
-		cause := stats.Reasons.Of(stats.Rollbacks[s.service.ID])
-		w.rollbackReason = reason.Sprintf("update rolled back due to %s", cause)
-	}
-}
-
-func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
-	once := "once"
-	if times > 1 {
-		once = fmt.Sprintf("%d times", times)
-	}
-	name, ends := s.service.Spec.Name, "converge"
-	if isJob(s.service) {
-		ends = "complete"
-	}
-	why := deploy.Reason(&last)
-	if last.Status.State == swarm.TaskStateComplete && !isJob(s.service) {
-		why += "; " + state.OneShotRemedy
-	}
-	return errors.New(fmt.Sprintf("service %s does not %s: task %s ended %s (%s): %s\n",
-		name, ends, w.taskName(s, last), once, last.Status.State, why) +
-		fmt.Sprintf("Its restart policy decides whether the swarm tries again. See `meshswarm service ps "+
-			"--no-trunc %[1]s`, then `meshswarm service update` or `meshswarm service rm %[1]s`.", name))
-}
 
 const (
 	lastLinesWait = 5 * time.Second
 	lastLineBytes = 2 << 10
 )
 
-// WithLog adds the last log lines of the failed task to an error.
-func (w *Watch) WithLog(ctx context.Context, err error) error {
-	if err == nil || w.Failed == nil {
-		return err
-	}
-	lines := LastLines(ctx, w.node, *w.Failed)
-	if len(lines) == 0 {
-		return err
-	}
-	return fmt.Errorf("%w\nIts last lines:\n  | %s", err, strings.Join(lines, "\n  | "))
+// nextStep is what a user can do after a kind of failure.
+type nextStep struct {
+	// text has SERVICE in place of the service's name.
+	text string
+	// isIncomplete is set if nothing has failed for good, so that the swarm takes nothing back.
+	isIncomplete bool
 }
 
-// LastLines returns the last lines that a task wrote. There are none if they cannot be read, because the caller's error
+const seeTasks = "See `meshswarm service ps --no-trunc SERVICE`"
+
+var nextSteps = map[api.FailureKind]nextStep{
+	api.HookFailed: {text: "No task was updated. See `meshswarm service logs SERVICE`; the next deploy or `meshswarm " +
+		"service update` tries again"},
+	api.UpdatePaused: {text: "The other tasks stay as they were. " + seeTasks + ", then continue with another " +
+		"`meshswarm service update`, or roll back with `meshswarm service rollback SERVICE`"},
+	api.RolledBack: {text: "The service runs as before the update. " + seeTasks},
+	api.RollbackPaused: {text: "The other tasks stay as they were. " + seeTasks + ", then continue with `meshswarm " +
+		"service update`"},
+	api.TasksFail: {text: "Its restart policy decides whether the swarm tries again. " + seeTasks + ", then " +
+		"`meshswarm service update` or `meshswarm service rm SERVICE`."},
+	api.SiteUnserved: {isIncomplete: true, text: "Correct it with `meshswarm service update --web-add`, or roll back " +
+		"with `meshswarm service rollback SERVICE`."},
+	api.Overdue: {isIncomplete: true, text: "The change goes on in the background. `meshswarm service explain " +
+		"SERVICE` shows how far it is."},
+	api.NoNode: {isIncomplete: true, text: "It starts on suitable nodes that join later. If that is what you want, " +
+		"use --detach."},
+	api.Superseded: {isIncomplete: true, text: "`meshswarm service ps SERVICE` shows what runs now."},
+}
+
+// withNextStep adds the next step after a kind of failure to an error about a service.
+func withNextStep(err error, kind api.FailureKind, service string) error {
+	step, isKnown := nextSteps[kind]
+	text := strings.ReplaceAll(step.text, "SERVICE", service)
+
+	switch {
+	case !isKnown:
+		return err
+	case step.isIncomplete:
+		return &command.IncompleteError{Err: err, Remaining: text}
+	}
+	return fmt.Errorf("%w\n%s", err, text)
+}
+
+// failureOf returns the error for a verdict with a failure.
+func failureOf(ctx context.Context, node *client.Client, v api.Verdict) error {
+	return withNextStep(errors.New(Explain(ctx, node, v.Failure)), v.Failure.Kind, v.Service)
+}
+
+// Explain describes a failure as a deploy would, with the last log lines of its task.
+func Explain(ctx context.Context, node *client.Client, f *api.ServiceFailure) string {
+	text := f.Message
+	if f.Cause != "" {
+		text += "\nLast failure: " + f.Cause
+	}
+	if f.Task == "" {
+		return text
+	}
+
+	if lines := lastLines(ctx, node, f.Task); len(lines) > 0 {
+		text += "\nIts last lines:\n  | " + strings.Join(lines, "\n  | ")
+	}
+	return text
+}
+
+// lastLines returns the last lines that a task wrote. There are none if they cannot be read, because the caller's error
 // is more important.
-func LastLines(ctx context.Context, node *client.Client, t swarm.Task) (lines []string) {
+func lastLines(ctx context.Context, node *client.Client, task string) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
 	defer cancel()
+
+	t, _, err := node.TaskInspectWithRaw(ctx, task)
+	if err != nil || t.Status.ContainerStatus == nil {
+		return nil
+	}
 	options := container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: deploy.LogTail}
 	body, err := node.TaskLogs(ctx, t.ID, options)
 	if err != nil {
 		return nil
 	}
 	defer body.Close()
+
 	var text bytes.Buffer
 	from := io.LimitReader(body, deploy.MaxLogBytes)
 	if pointer.Value(t.Spec.ContainerSpec).TTY {

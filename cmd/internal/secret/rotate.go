@@ -44,6 +44,9 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 			if err != nil {
 				return err
 			}
+			if err := converge.Check(c.Context, node, detach); err != nil {
+				return err
+			}
 
 			names := []string{c.Args().First()}
 			isVersioned := hasVersions(c.Context, node, k, names[0])
@@ -92,7 +95,7 @@ func awaitRotation(ctx context.Context, p *command.Program, node *client.Client,
 		if !quiet {
 			fmt.Fprintf(p.Err, "%s:\n", service.Spec.Name)
 		}
-		failed = converge.Wait(ctx, p, node, id, converge.Options{Quiet: quiet})
+		failed = converge.Wait(ctx, p, node, id, converge.Options{Change: api.AfterUpdate, Quiet: quiet})
 		if _, isUnfinished := errors.AsType[*command.IncompleteError](failed); isUnfinished {
 			return failed // no update has failed, so the swarm reverts nothing
 		}

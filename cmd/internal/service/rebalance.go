@@ -1,9 +1,12 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
@@ -40,6 +43,9 @@ func rebalance(ctx context.Context, p *command.Program, node *client.Client, nam
 	if err != nil {
 		return err
 	}
+	if err := converge.Check(ctx, node, detach); err != nil {
+		return err
+	}
 	planned, err := api.New(node).Rebalance(ctx, service.ID)
 	if err != nil {
 		return err
@@ -48,19 +54,30 @@ func rebalance(ctx context.Context, p *command.Program, node *client.Client, nam
 		fmt.Fprintf(p.Out, "%s is already balanced\n", service.Spec.Name)
 		return nil
 	}
-	nodes, err := converge.NodesByID(ctx, node)
+	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
 	if err != nil {
 		return err
 	}
 	for _, m := range planned.Moves {
-		fmt.Fprintf(p.Out, "%s.%d leaves %s\n", service.Spec.Name, m.Slot, converge.NodeName(nodes, m.From))
+		fmt.Fprintf(p.Out, "%s.%d leaves %s\n", service.Spec.Name, m.Slot, distinctName(nodes, m.From))
 	}
 	if detach {
 		return nil
 	}
-	return converge.Wait(ctx, p, node, service.ID, converge.Options{
-		Quiet:          quiet,
-		Moves:          planned.Moves,
-		PreviousUpdate: service.UpdateStatus,
-	})
+	what := converge.Options{Change: api.AfterRebalance, Quiet: quiet, Moves: planned.Moves}
+	return converge.Wait(ctx, p, node, service.ID, what)
+}
+
+// distinctName returns a node's host name, or its ID if several nodes have that name.
+func distinctName(nodes []swarm.Node, id string) string {
+	names, count := map[string]string{}, map[string]int{}
+	for _, n := range nodes {
+		names[n.ID] = n.Description.Hostname
+		count[n.Description.Hostname]++
+	}
+
+	if count[names[id]] > 1 {
+		return formatter.TruncateID(id)
+	}
+	return cmp.Or(names[id], formatter.TruncateID(id))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -24,6 +25,10 @@ func restartCommand(p *command.Program) *cli.Command {
 			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			if err := converge.Check(c.Context, node, detach); err != nil {
+				return err
+			}
+
 			for _, name := range c.Args().Slice() {
 				service, err := NamesHere(p, node).service(c.Context, name)
 				if err != nil {
@@ -47,7 +52,7 @@ func restartCommand(p *command.Program) *cli.Command {
 				if detach {
 					continue
 				}
-				what := converge.Options{Quiet: quiet, OwnSpec: true}
+				what := converge.Options{Change: api.AfterUpdate, Quiet: quiet, OwnSpec: true}
 				if err := converge.Wait(c.Context, p, node, service.ID, what); err != nil {
 					return err
 				}

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -43,6 +44,9 @@ func rollBack(ctx context.Context, p *command.Program, node *client.Client, name
 	if err := checkRollbackChanges(service); err != nil {
 		return err
 	}
+	if err := converge.Check(ctx, node, detach); err != nil {
+		return err
+	}
 
 	done, err := node.ServiceUpdate(ctx, service.ID, service.Version, service.Spec, swarm.ServiceUpdateOptions{
 		Rollback: "previous",
@@ -55,7 +59,8 @@ func rollBack(ctx context.Context, p *command.Program, node *client.Client, name
 	if detach {
 		return nil
 	}
-	return converge.Wait(ctx, p, node, service.ID, converge.Options{Quiet: quiet, Rollback: true, OwnSpec: true})
+	what := converge.Options{Change: api.AfterRollback, Quiet: quiet, OwnSpec: true}
+	return converge.Wait(ctx, p, node, service.ID, what)
 }
 
 // checkRollbackChanges refuses the rollback of a restart, which would only start the same version once more. A restart

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -63,6 +64,10 @@ func scaleServices(ctx context.Context, p *command.Program, wanted []scaling, de
 	if err != nil {
 		return err
 	}
+	if err := converge.Check(ctx, node, detach); err != nil {
+		return err
+	}
+
 	var scaled []string
 	replicas := map[string]*uint64{} // the last number counts if a service is named twice
 	failed := false
@@ -80,7 +85,7 @@ func scaleServices(ctx context.Context, p *command.Program, wanted []scaling, de
 		if detach {
 			break
 		}
-		what := converge.Options{Scale: true, Replicas: replicas[name]}
+		what := converge.Options{Change: api.AfterScale, Replicas: replicas[name]}
 		if err := converge.Wait(ctx, p, node, name, what); err != nil {
 			fmt.Fprintf(p.Err, "%s: %s\n", name, p.DescribeError(err))
 			failed = true

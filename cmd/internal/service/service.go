@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
@@ -78,6 +79,9 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 		if err := pinImage(c.Context, p, node, &spec, nil, &create.EncodedRegistryAuth); err != nil {
 			return err
 		}
+	}
+	if err := converge.Check(c.Context, node, o.detach); err != nil {
+		return err
 	}
 	made, err := node.ServiceCreate(c.Context, spec, create)
 	if err != nil {
@@ -149,6 +153,9 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 			return err
 		}
 	}
+	if err := converge.Check(c.Context, node, o.detach); err != nil {
+		return err
+	}
 	done, err := node.ServiceUpdate(c.Context, service.ID, service.Version, service.Spec, update)
 	if err != nil {
 		return err
@@ -165,7 +172,7 @@ func (o *serviceOptions) finish(ctx context.Context, p *command.Program, node *c
 	sitesAreDue := !o.quiet && o.web.Len() > 0
 	if !o.detach {
 		serving := func(show output.Display) { sitesAreDue = sitesAreDue && !ShowSites(ctx, show, node, spec) }
-		what := converge.Options{Quiet: o.quiet, OwnSpec: true, Serving: serving}
+		what := converge.Options{Change: api.AfterUpdate, Quiet: o.quiet, OwnSpec: true, Serving: serving}
 		if err := converge.Wait(ctx, p, node, id, what); err != nil {
 			return err
 		}

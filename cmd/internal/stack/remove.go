@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
 )
 
 // networkWait is how long the removal of a network waits for tasks to leave it. That is longer than tasks take to stop
@@ -147,7 +148,7 @@ func awaitEnd(ctx context.Context, node *client.Client, name string) error {
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(tasks, func(t swarm.Task) bool { return !converge.Ended(t.Status.State) }) {
+		if !slices.ContainsFunc(tasks, func(t swarm.Task) bool { return !state.Terminal(t.Status.State) }) {
 			return nil
 		}
 		if ctxtime.Sleep(ctx, converge.Poll) != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/snapshot"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
@@ -205,6 +206,9 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 		}
 		from.warnIfEarly(p)
 		c.id, until = from.ID, from.upTo.Time
+	}
+	if err := converge.CheckLeader(ctx, node); err != nil {
+		return err
 	}
 	set, err := api.New(node).RestoreUntil(ctx, name, c.id, until)
 	if err != nil {

@@ -44,5 +44,5 @@ func awaitService(ctx context.Context, p *command.Program, node *client.Client, 
 	}
 
 	fmt.Fprintf(p.Err, "waiting until %s is ready\n", name)
-	return converge.Wait(ctx, p, node, s.ID, converge.Options{Quiet: true, PreviousUpdate: s.UpdateStatus})
+	return converge.Wait(ctx, p, node, s.ID, converge.Options{Quiet: true})
 }

@@ -1,9 +1,12 @@
 package converge
 
 import (
+	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,7 +15,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/state"
 )
 
 // managerThat returns a client of a manager that answers pings, and leaves other requests to answer.
@@ -59,10 +61,25 @@ func TestWaitOutlastsElection(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		io.WriteString(w, `{"Spec": {"Labels": {"`+state.LabelStackState+`": "`+state.StackStopped+`"}}}`)
+		io.WriteString(w, `{"Ready": true}`)
 	})
 	p := &command.Program{Out: io.Discard, Err: io.Discard}
 	if err := Wait(t.Context(), p, node, "web", Options{}); err != nil {
 		t.Error(err)
+	}
+}
+
+// A signal ends the wait with an error that says what continues, even while the node does not answer.
+func TestConvergeInterrupted(t *testing.T) {
+	node, err := command.DialHost("unix:///nowhere/s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	err = Wait(ctx, &command.Program{Out: io.Discard}, node, "web", Options{})
+	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "goes on in the background") {
+		t.Errorf("Wait = %v, want the interruption, and what goes on", err)
 	}
 }
