@@ -75,9 +75,9 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 
 // failedEarly reports whether a task of an update that has ended counts as a failure of the update: it never ran, or
 // not for long. A task that has succeeded does not count if the restart policy does not restart it, because then the
-// service does its work once. Neither does one that has ended well in a deploy, or was stopped with its machine.
+// service does its work once. Neither does one that was stopped with its machine.
 func (u *updater) failedEarly(s *serviceInfo, t *state.Task, c swarm.UpdateConfig) bool {
-	if t.Interrupted() || u.endedWell(s, t) || s.hasRunOnce(t) {
+	if t.Interrupted() || s.hasRunOnce(t) {
 		return false
 	}
 	r := s.revisions[t.SpecVersion]

@@ -17,13 +17,6 @@ import (
 // firstTries is how often a task may crash while another service starts, as in a first deploy.
 const firstTries = 3
 
-// endedWell reports whether a task of a deploy has exited with code 0, and its service is one that may.
-func (u *updater) endedWell(s *serviceInfo, t *state.Task) bool {
-	completed := t.Status.State == swarm.TaskStateComplete
-	mayExit := !t.Served && state.MayExit(&s.service.Spec)
-	return completed && mayExit && u.stacks.changingDeploy(s) != nil
-}
-
 // getsAnotherTry reports whether the update waits for the successor of a task that has crashed, because the task may
 // have needed another service of its deploy that was still starting.
 func (u *updater) getsAnotherTry(s *serviceInfo, t *state.Task, c swarm.UpdateConfig) bool {

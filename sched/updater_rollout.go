@@ -254,14 +254,10 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 		return
 	}
 	delete(r.work, p)
-	next := newestUpToDate(s.currentTasks(p), u.assessor.specCheck(s))
-	switch {
-	case t.Status.State == swarm.TaskStateRunning:
+	if t.Status.State == swarm.TaskStateRunning {
 		r.ran = later(r.ran, u.b.past(runningSince(t.Task)))
 		u.draft.stopOthers(s.currentTasks(p), t.ID)
-	case next != nil && u.endedWell(s, t.Task):
-		u.draft.stopOthers(s.currentTasks(p), next.ID)
-	default:
+	} else {
 		r.again[p] = u.deadline(s, t.Task)
 	}
 	u.delayNext(s, r, c)

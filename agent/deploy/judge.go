@@ -214,16 +214,13 @@ func (r *run) count(s *Service, since time.Time) verdict {
 	return v
 }
 
-// endedWell reports whether a task has exited with code 0, and its service is one that may. If another service waits
-// for it to be healthy, the task must have been.
+// endedWell reports whether a task has exited with code 0 in a service that no client waits for. After a change of the
+// service, it must also have lasted for the monitoring period.
 func (r *run) endedWell(s *Service, t Task) bool {
 	if t.Status.State != swarm.TaskStateComplete || t.Served || !state.MayExit(&s.Spec) {
 		return false
 	}
-	awaitsHealth := func(c state.Condition) bool { return c.Service == s.Spec.Name && c.Is == Healthy && !c.Optional }
-	return t.Ran || !slices.ContainsFunc(r.Listed, func(l state.ListedService) bool {
-		return slices.ContainsFunc(l.After, awaitsHealth)
-	})
+	return t.Lasted > s.monitor() || r.change(s.Spec.Name) == nil
 }
 
 // wantedTasks returns how many tasks of a service should run, or complete.

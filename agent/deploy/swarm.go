@@ -54,6 +54,8 @@ type Task struct {
 	Node     string
 	// Since is when it reached its state, by the clock of Swarm.Now.
 	Since time.Time
+	// Lasted is for how long a task that has ended was running.
+	Lasted time.Duration
 	// Crashes and Served are copied from state.Task.
 	Crashes int
 	Served  bool

@@ -90,9 +90,9 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 		seconds, _ := strconv.Atoi(detail)
 		end(time.Duration(max(seconds, 15))*time.Second, 0)
 	case behaviour == "mixed" && t.Crashes == 3:
-		end(time.Second, 1)
+		end(7*time.Second, 1)
 	case behaviour == "mixed":
-		end(time.Second, 0)
+		end(7*time.Second, 0)
 	case behaviour == "needs":
 		if seconds, _ := strconv.Atoi(detail); !hadRun(v, "db", time.Duration(seconds)*time.Second, t.RunningAt) {
 			end(time.Second, 1)

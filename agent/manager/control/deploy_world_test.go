@@ -36,7 +36,7 @@ import (
 //	aborts   exits with 1 before it is ready
 //	quits    exits with 0 before it is healthy  deaf   never listens
 //	needs-N  exits with 1 after a second, unless all tasks of the service db have been running for N seconds
-//	mixed    exits with 0 after a second, but with 1 after three such exits
+//	mixed    exits with 0 after 7 s, but with 1 after three such exits
 //	warming  fails its probe with 500 until the job migrate has completed
 //
 // The option env=fail-500 makes any image behave as error.

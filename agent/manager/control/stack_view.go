@@ -95,6 +95,8 @@ func (v *taskView) deployService(s *state.Service) *deploy.Service {
 		task.Ran, task.Only500 = !t.RunningAt.IsZero(), t.AnswersOnly500()
 		if t.Status.State == swarm.TaskStateRunning {
 			task.Since = t.RunningAt
+		} else if !t.RunningAt.IsZero() {
+			task.Lasted = t.AppliedAt.Sub(t.RunningAt)
 		}
 		if n := v.Node(t.NodeID); t.NodeID != "" {
 			task.NodeDown = isDown(n)
