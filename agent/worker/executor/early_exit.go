@@ -27,13 +27,11 @@ func (c *controller) exitedEarly(ctx context.Context, found *container.InspectRe
 	return failure.As(reason.ExitedEarly).Err()
 }
 
-// owesHealth reports whether a task is a server whose container has a health check, and has not passed it.
+// owesHealth reports whether a task is a server whose container has a health check, and has not passed it. A
+// check makes no server: a migration inherits one from its image, or from an anchor in the Compose file.
 func owesHealth(t *state.AssignedTask, found *container.InspectResponse) bool {
-	if !t.Task.IsReplica() || !restartsAfterSuccess(t.Spec.RestartPolicy) {
+	if !t.Task.IsReplica() || !restartsAfterSuccess(t.Spec.RestartPolicy) || t.MayFinish() {
 		return false
-	}
-	if t.MayFinish() && !isCheck(t.Spec.ContainerSpec.Healthcheck) {
-		return false // a migration that is built from a server's image inherits its check
 	}
 
 	if h := healthOf(found.State); h != nil {

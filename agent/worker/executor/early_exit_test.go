@@ -72,7 +72,7 @@ func TestExitBeforeTheCheckHasPassed(t *testing.T) {
 		"a check in the files": {builtin, func(at *task) {
 			mayFinish(at)
 			at.Spec.ContainerSpec.Healthcheck = check
-		}, true},
+		}, false},
 	} {
 		api, err := client.NewClientWithOpts(client.WithHTTPClient(&http.Client{Transport: &c.engine}))
 		if err != nil {
