@@ -90,7 +90,7 @@ func (u *updater) neighborsReady(s *serviceInfo) (at time.Time) {
 			return b.now
 		case !t.RunningAt.IsZero():
 			at = later(at, b.past(t.RunningAt))
-		case t.Crashes == 0 && !t.AnswersOnly500() && b.now.Before(other.expectedBy(t)):
+		case t.Crashes == 0 && !other.isUpButUseless(t) && b.now.Before(other.expectedBy(t)):
 			return b.now
 		}
 	}

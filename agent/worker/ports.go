@@ -72,8 +72,9 @@ func (r *runner) start(ctx context.Context) error {
 		if isNews && mayReport && ctx.Err() == nil {
 			messages++
 			reported.Probes = o.Probes
-			if messages == maxMessages {
-				reported.Probes = nil // the leader would take them for the present ones
+			if messages == maxMessages { // the leader would take the details for the present ones
+				reported.Probes = nil
+				lacks = lacks.With(reason.Reason{Code: reason.NotServing, Port: lacks.Port})
 			}
 			r.status.PortStatus = reported.PortStatus()
 			r.setMessages(lacks, reason.Message{})
@@ -180,17 +181,17 @@ func (r *runner) runningMessage(t state.AssignedTask, all []netip.AddrPort) reas
 		}
 		return present
 	}
-	port := missing[0]
-	message := notListening(port, all, nil)
-	onLoopback := slices.ContainsFunc(all, func(at netip.AddrPort) bool { return at.Port() == port })
-	switch {
-	case onLoopback:
-	case len(reachable(all)) > 0:
-		message = reason.Sprintf("%s: check the site's port", message)
-	default:
-		return message
+
+	message := notListening(missing[0], all, nil)
+	if message.Code == reason.OtherPort && !isOnLoopback(missing[0], all) {
+		return reason.Sprintf("%s: check the site's port", message).With(message.Reason)
 	}
-	return message.With(reason.Reason{Code: reason.OtherPort, Port: port})
+	return message
+}
+
+// isOnLoopback reports whether one of the addresses is a loopback address with a port.
+func isOnLoopback(port uint16, all []netip.AddrPort) bool {
+	return slices.ContainsFunc(all, func(at netip.AddrPort) bool { return at.Port() == port && at.Addr().IsLoopback() })
 }
 
 // watchWhile calls look repeatedly until it returns false, or until the task ends. In the latter case it returns the
@@ -321,6 +322,8 @@ func without(ports, others []uint16) []uint16 {
 // on, and err is why they could not be read.
 func notListening(port uint16, all []netip.AddrPort, err error) reason.Message {
 	text := reason.Sprintf(state.NotListening+"%d", port).With(reason.Reason{Code: reason.NotServing, Port: port})
+	elsewhere := reason.Reason{Code: reason.OtherPort, Port: port}
+
 	var names []string
 	for _, at := range all {
 		name := strconv.Itoa(int(at.Port()))
@@ -328,7 +331,7 @@ func notListening(port uint16, all []netip.AddrPort, err error) reason.Message {
 			name = at.String()
 		}
 		if at.Port() == port { // on loopback
-			return reason.Sprintf("%s, except on %s: make it listen on 0.0.0.0", text, at.Addr())
+			return reason.Sprintf("%s, except on %s: make it listen on 0.0.0.0", text, at.Addr()).With(elsewhere)
 		}
 		names = append(names, name)
 	}
@@ -340,5 +343,10 @@ func notListening(port uint16, all []netip.AddrPort, err error) reason.Message {
 	case len(names) == 0:
 		return reason.Sprintf("%s, nor on any other", text)
 	}
-	return reason.Sprintf("%s, but on %s", text, strings.Join(names[:min(len(names), maxNamed)], ", "))
+
+	text = reason.Sprintf("%s, but on %s", text, strings.Join(names[:min(len(names), maxNamed)], ", "))
+	if len(reachable(all)) > 0 { // start scripts listen on loopback for their own helpers
+		return text.With(elsewhere)
+	}
+	return text
 }

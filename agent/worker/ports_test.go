@@ -130,6 +130,27 @@ func TestReadiness(t *testing.T) {
 	})
 }
 
+// awaitReason waits until a task has a state and a message, and checks the message's code.
+func (n *node) awaitReason(id, taskState, text string, want reason.Code) {
+	n.t.Helper()
+	n.wait(id, taskState+" "+text)
+	if _, reasons := state.UnpackReasons(n.w.Statuses()[id]); reasons.Of(text).Code != want {
+		n.t.Errorf("%q has the code %q, want %q", text, reasons.Of(text).Code, want)
+	}
+}
+
+func TestStartingTaskSaysWhereItListens(t *testing.T) {
+	t.Parallel()
+	n, listen := listening(t)
+	listen("127.0.0.1:3306")
+	at := withSite("a.test:8000", &state.Readiness{})
+	n.assign(at)
+	n.awaitReason(at.Task.ID, "starting", "does not listen on port 8000, but on 127.0.0.1:3306", reason.NotServing)
+
+	listen("0.0.0.0:8080")
+	n.awaitReason(at.Task.ID, "starting", "does not listen on port 8000, but on 8080", reason.OtherPort)
+}
+
 func TestRunningTaskSaysWhereItListens(t *testing.T) {
 	t.Parallel()
 	n, listen := listening(t)
@@ -137,10 +158,7 @@ func TestRunningTaskSaysWhereItListens(t *testing.T) {
 	n.assign(at)
 	await := func(text string, code reason.Code) {
 		t.Helper()
-		n.wait(at.Task.ID, "running "+text)
-		if _, reasons := state.UnpackReasons(n.w.Statuses()[at.Task.ID]); reasons.Of(text).Code != code {
-			t.Errorf("%q has the code %q, want %q", text, reasons.Of(text).Code, code)
-		}
+		n.awaitReason(at.Task.ID, "running", text, code)
 	}
 	await("does not listen on port 8080, nor on any other", reason.NotServing)
 	listen("0.0.0.0:80")

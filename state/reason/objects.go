@@ -51,4 +51,6 @@ func NodeMessage(n *swarm.Node) Message {
 }
 
 // DelaysStart reports whether the message of a task that is starting says what it waits for.
-func (m Message) DelaysStart() bool { return m.Code == NotServing || m.Code == NotHealthyYet }
+func (m Message) DelaysStart() bool {
+	return m.Code == NotServing || m.Code == OtherPort || m.Code == NotHealthyYet
+}

@@ -19,7 +19,8 @@ const (
 	Unreachable Code = "unreachable"
 	// NotServing is for a task that has started, and does not listen or answer on the Port of a site yet.
 	NotServing Code = "not-serving"
-	// OtherPort is for a running task that listens, but not on the Port of a site. The API repeats it as an error.
+	// OtherPort is for a task that listens, but not where the clients of the Port arrive. If the task is running, the
+	// API repeats it as an error.
 	OtherPort Code = "other-port"
 	// NotHealthyYet is for a task that has failed its health check, and gets more time.
 	NotHealthyYet Code = "not-healthy-yet"

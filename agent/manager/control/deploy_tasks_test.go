@@ -33,6 +33,9 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 	if slices.Contains(spec.Env, "V=fail-500") {
 		behaviour = "error"
 	}
+	if slices.Contains(spec.Env, "V=other-port") {
+		behaviour = "elsewhere"
+	}
 	end := func(after time.Duration, code int) {
 		if time.Since(t.RunningAt) >= after {
 			st.State, st.ContainerStatus = swarm.TaskStateComplete, &swarm.ContainerStatus{ExitCode: code}
@@ -57,6 +60,8 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 		end(0, 0)
 	case st.State == swarm.TaskStateStarting && behaviour == "aborts":
 		end(0, 1)
+	case st.State == swarm.TaskStateStarting && behaviour == "elsewhere":
+		st.Message = otherPort.String()
 	case st.State == swarm.TaskStateStarting && behaviour == "deaf" && t.Readiness != nil:
 		st.Message = "does not listen on port 80, nor on any other"
 	case st.State == swarm.TaskStateStarting && probeFailure(v, t, behaviour) != "":
@@ -68,7 +73,9 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 	case st.State == swarm.TaskStateStarting:
 		observed.Listens = []uint16{80}
 		st.State, st.Message, st.PortStatus = swarm.TaskStateRunning, "", observed.PortStatus()
-		if strings.HasSuffix(v.Service(t.ServiceID).Spec.Labels[state.LabelWeb], ":8080") {
+		if behaviour == "proxied" {
+			st.Message, st.PortStatus = "", state.Observed{Listens: []uint16{8080}}.PortStatus()
+		} else if strings.HasSuffix(v.Service(t.ServiceID).Spec.Labels[state.LabelWeb], ":8080") {
 			st.Message = otherPort.String()
 		}
 	case t.Hook:

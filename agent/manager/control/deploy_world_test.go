@@ -39,7 +39,8 @@ import (
 //	mixed    exits with 0 after 7 s, but with 1 after three such exits
 //	warming  fails its probe with 500 until the job migrate has completed
 //
-// The option env=fail-500 makes any image behave as error.
+// The option env=fail-500 makes any image behave as error, and env=other-port keeps it from listening on 8080,
+// where only the image proxied listens.
 // A hook's command is the number of seconds that it takes, and its exit code. Sites are served on port 80.
 type world struct {
 	t        testing.TB
