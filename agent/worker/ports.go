@@ -170,11 +170,13 @@ func (r *runner) wait(ctx context.Context) error {
 	})
 }
 
-// runningMessage returns the message for a running task, which says if the task has never listened on the port of a
-// site. all are the addresses that it listens on.
+// runningMessage returns the message for a running task. It says if the task has never listened on the port of a site,
+// or listens for a published port only on loopback. all are the addresses that it listens on.
 func (r *runner) runningMessage(t state.AssignedTask, all []netip.AddrPort) reason.Message {
 	present := r.reasons.Of(r.status.Message)
-	missing := without(t.FormerPorts.Sites(t.ServiceLabels), state.ObservedOf(r.status).Listens)
+	onLoopback := slices.DeleteFunc(servedPorts(t), func(port uint16) bool { return !isOnLoopback(port, all) })
+	needed := slices.Concat(t.FormerPorts.Sites(t.ServiceLabels), onLoopback)
+	missing := without(needed, state.ObservedOf(r.status).Listens)
 	if len(missing) == 0 || len(servedPorts(t)) == 0 || r.w.cfg.Listeners == nil {
 		if present.Port != 0 {
 			return reason.Public(started)

@@ -172,6 +172,22 @@ func TestRunningTaskSaysWhereItListens(t *testing.T) {
 	}
 }
 
+func TestPublishedPortOnLoopback(t *testing.T) {
+	t.Parallel()
+	n, listen := listening(t)
+	listen("127.0.0.1:5000")
+	at := withSite("", nil)
+	at.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{
+		{PublishedPort: 443, TargetPort: 443}, {PublishedPort: 80, TargetPort: 5000},
+	}}
+	n.assign(at)
+	n.awaitReason(at.Task.ID, "running",
+		"does not listen on port 5000, except on 127.0.0.1: make it listen on 0.0.0.0", reason.OtherPort)
+
+	listen("0.0.0.0:5000")
+	n.awaitReason(at.Task.ID, "running", started, reason.Step)
+}
+
 // A status has room for 64 ports, and those of sites must be among them.
 func TestLargeRangeIsNotWatched(t *testing.T) {
 	t.Parallel()

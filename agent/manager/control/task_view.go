@@ -154,8 +154,8 @@ func (v *taskView) setAside(t *state.Task) reason.Message {
 	return reason.Message{}
 }
 
-// notListening returns a warning if a running task does not listen on the port of a new or changed site, on a
-// published port for which its update has waited in vain, or on a site's port although it listens on others.
+// notListening returns a warning if a running task does not listen on the port of a new or changed site,
+// listens elsewhere than its clients arrive, or does not listen on a published port that its update has waited for.
 func (v *taskView) notListening(t *state.Task) reason.Message {
 	observed := state.ObservedOf(t.Status)
 	listens := observed.Listens
@@ -177,13 +177,16 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 			}
 		}
 	}
+	if warning := listensElsewhere(t); !warning.Empty() {
+		return warning
+	}
 	for _, port := range v.awaitedPublished(t) {
 		if !slices.Contains(listens, port) {
 			return reason.Sprintf("a task %s%d, although the one before it did: its published port refuses clients",
 				state.NotListening, port)
 		}
 	}
-	return listensElsewhere(t)
+	return reason.Message{}
 }
 
 // awaitedPublished returns the targets of published ports that a task had to listen on at its start. After the stop of
@@ -205,7 +208,7 @@ func (v *taskView) awaitedPublished(t *state.Task) (ports []uint16) {
 	return ports
 }
 
-// listensElsewhere returns a warning if a running task listens on other ports than that of a site.
+// listensElsewhere returns a warning if a running task listens elsewhere than its clients arrive.
 func listensElsewhere(t *state.Task) reason.Message {
 	if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning {
 		return reason.Message{}
