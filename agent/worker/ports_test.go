@@ -185,7 +185,7 @@ func TestPublishedPortOnLoopback(t *testing.T) {
 		"does not listen on port 5000, except on 127.0.0.1: make it listen on 0.0.0.0", reason.OtherPort)
 
 	listen("0.0.0.0:5000")
-	n.awaitReason(at.Task.ID, "running", started, reason.Step)
+	n.wait(at.Task.ID, "running started")
 }
 
 // A status has room for 64 ports, and those of sites must be among them.

@@ -48,11 +48,11 @@ func Wait(ctx context.Context, p *command.Program, node *client.Client, service 
 		return withNextStep(err, api.Overdue, cmp.Or(v.Service, service))
 	}
 
-	for _, text := range v.Warnings {
-		fmt.Fprintln(p.Err, "warning:", text)
-	}
 	if v.Failure != nil {
 		return failureOf(ctx, node, v)
+	}
+	for _, text := range v.Warnings {
+		fmt.Fprintln(p.Err, "warning:", text)
 	}
 	return nil
 }
