@@ -29,7 +29,7 @@ func (setFilters) Satisfies(n *state.Node, exprs []string) bool {
 // Refusal implements volumeset.Filters.
 func (f setFilters) Refusal(n *state.Node, services []*state.Service, room bool) reason.Message {
 	b := newBoard(state.New().View(), f.now)
-	b.set(n)
+	b.set(f.withRestoredPaths(n))
 	setAll(b, f.view.ClusterVolumes())
 	node := b.nodes[n.ID]
 	if room {
@@ -56,6 +56,22 @@ func (f setFilters) Refusal(n *state.Node, services []*state.Service, room bool)
 		node.reserve(j.r, 1)
 	}
 	return reason.Message{}
+}
+
+// withRestoredPaths returns a node with the paths that were just restored on it, which it may not have reported yet.
+func (f setFilters) withRestoredPaths(n *state.Node) *state.Node {
+	for source, answer := range n.BindSources {
+		bringsIt := func(s *state.VolumeSet) bool {
+			member, _ := s.MemberAt(source)
+			return member != "" && s.Holder == n.ID && s.IsJustRestored(f.now)
+		}
+
+		if answer != state.SourcePresent && slices.ContainsFunc(f.view.VolumeSets(), bringsIt) {
+			n = n.Clone()
+			n.BindSources[source] = state.SourcePresent
+		}
+	}
+	return n
 }
 
 // allNodes yields the nodes of the swarm.

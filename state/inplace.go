@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lazyregexp"
 )
@@ -68,6 +69,11 @@ func (s *VolumeSet) UsedBy(t *Task) bool {
 // WasRestored reports whether the set has come to its holder from a lost node.
 func (s *VolumeSet) WasRestored() bool {
 	return s.Last != nil && s.Last.Kind == ChangeFailover && s.Last.Err == ""
+}
+
+// IsJustRestored reports whether the set was restored so recently that its holder's reports may not show that yet.
+func (s *VolumeSet) IsJustRestored(now time.Time) bool {
+	return s.WasRestored() && now.Sub(s.Last.Since) < time.Minute
 }
 
 // IsWritten reports whether tasks write to one of the Volumes.

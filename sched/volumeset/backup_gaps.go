@@ -133,11 +133,9 @@ func (p *Planner) pathGap(n *state.Node, m *member, refused state.GapCause) (g s
 	g.Size = found.Size
 
 	set := p.setWithPath(n, m.path)
-	isJustRestored := set != nil && set.WasRestored() && p.Now.Sub(set.Last.Since) < linger // the report is older
-
 	switch choice, _ := m.choice(); {
 	case found.Special:
-	case goesOffSite(set) && (found.Err == "" || isJustRestored):
+	case goesOffSite(set) && (found.Err == "" || set.IsJustRestored(p.Now)):
 	case choice == state.BackupDeclined:
 		g.Cause = state.GapOptedOut
 	case p.storeID() == "" && refused != state.GapShared:
