@@ -31,7 +31,7 @@ func TestVolumeWithBoundDevice(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.AsRoot(t, "a volume with a device")
 	if lab.UsesBuiltin(t, lab.EngineHost(t)) {
-		t.Skip("the built-in engine mounts no devices")
+		skiptest.Elsewhere(t, "the built-in engine mounts no devices")
 	}
 
 	disk := newMountPoint(t)
