@@ -204,10 +204,12 @@ func (m *membership) buildSession() (err error) {
 		moved:     func(now netip.AddrPort) { m.facts.SetAddr(now); m.supervisor.Restart() },
 	}
 	m.session.Client, err = dispatch.NewClient(dispatch.ClientConfig{
-		RPC:       m.client,
-		Managers:  m.managers.all,
-		Facts:     m.facts.Get,
-		Handler:   sessionHandler{m.assignments, m.executor, m.executor, m.ledger, m.volumes, m.clusterVolumes},
+		RPC:      m.client,
+		Managers: m.managers.all,
+		Facts:    m.facts.Get,
+		Handler: sessionHandler{
+			m.assignments, m.executor, m.executor, m.ledger, m.volumes, m.clusterVolumes, m.disk,
+		},
 		Usage:     m.assignments.Gates,
 		Renew:     m.renewer.Renew,
 		Trust:     m.session.trust,

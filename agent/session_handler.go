@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/volume"
@@ -15,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	nodevolume "github.com/meshswarm/meshswarm/agent/volume"
 	"github.com/meshswarm/meshswarm/agent/volume/csi"
+	"github.com/meshswarm/meshswarm/agent/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/executor"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
@@ -29,6 +31,7 @@ type sessionHandler struct {
 	ledger         *nodevolume.Ledger
 	sets           *nodevolume.Node
 	clusterVolumes *csi.Node
+	disk           *disk.Disk
 }
 
 // Logs implements dispatch.Handler.
@@ -72,11 +75,29 @@ func (h sessionHandler) Volumes(
 		out.Users, err = h.clusterVolumes.Release(ctx, req.Name)
 	case state.VolumesResolve:
 		out.Links = linkTargets(req.Paths)
+	case state.VolumesInspectTasks:
+		out, err = h.inspectTasks(ctx, req)
 	default:
 		err = fmt.Errorf("this node does not know how to %q volumes: its meshswarm is another version than the "+
 			"manager's", req.Do)
 	}
 	return out, err
+}
+
+// startSlack allows for the coarse times of files, and for engines that note a container's start just after it.
+const startSlack = 50 * time.Millisecond
+
+// inspectTasks implements state.VolumesInspectTasks.
+func (h sessionHandler) inspectTasks(ctx context.Context, req state.VolumeRequest) (state.VolumeAnswer, error) {
+	started, declared, err := h.volumes.FirstStart(ctx, req.Tasks)
+	answer := state.VolumeAnswer{Declared: declared}
+	if err != nil || started.IsZero() || len(req.Names)+len(req.Paths) == 0 {
+		return answer, err
+	}
+
+	age := max(time.Since(started), req.Age) + startSlack
+	answer.Changed, err = h.disk.HasChanged(ctx, req.Names, req.Paths, time.Now().Add(-age))
+	return answer, err
 }
 
 // linkTargets returns state.VolumeAnswer.Links.

@@ -57,6 +57,9 @@ const (
 	VolumesRelease = "release"
 	// VolumesResolve makes the node follow the symbolic links in VolumeRequest.Paths.
 	VolumesResolve = "resolve"
+	// VolumesInspectTasks asks for the VOLUMEs of the images of VolumeRequest.Tasks, and whether the files in Names and
+	// Paths have changed since the first of those tasks started.
+	VolumesInspectTasks = "inspect-tasks"
 )
 
 // VolumeRequest lists or changes the volumes of a node's engine. Apart from tasks, managers have no other access to it.
@@ -80,8 +83,12 @@ type VolumeRequest struct {
 	All     bool                `json:"All,omitempty"`
 	Keep    []string            `json:"Keep,omitempty"`
 	Filters map[string][]string `json:"Filters,omitempty"`
-	// Paths are the paths of the machine to resolve.
+	// Tasks has IDs of tasks, Names has volumes, and Paths has paths of the machine.
+	Tasks []string `json:"Tasks,omitempty"`
+	Names []string `json:"Names,omitempty"`
 	Paths []string `json:"Paths,omitempty"`
+	// Age makes VolumesInspectTasks look back at least that far. It is no time, because the nodes' clocks may differ.
+	Age time.Duration `json:"Age,omitempty"`
 }
 
 // VolumeAnswer is the result of a VolumeRequest.
@@ -94,6 +101,9 @@ type VolumeAnswer struct {
 	Users []string `json:"Users,omitempty"`
 	// Links has the targets of those of VolumeRequest.Paths that lead elsewhere.
 	Links map[string]string `json:"Links,omitempty"`
+	// Declared and Changed answer VolumesInspectTasks.
+	Declared []string `json:"Declared,omitempty"`
+	Changed  bool     `json:"Changed,omitempty"`
 }
 
 // Unclaimed is the Slot of a Volume that was created directly on the node's engine, and that no task uses.

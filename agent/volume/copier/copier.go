@@ -77,6 +77,8 @@ type Request struct {
 	// with a descriptor.
 	Measure bool  `json:"measure,omitempty"`
 	Step    *Step `json:"step,omitempty"`
+	// ModifiedSince asks for no pass, but for Result.Unchanged: whether all entries were last modified before that time.
+	ModifiedSince time.Time `json:"modifiedSince,omitzero"`
 
 	// The copier sets these. pages and follower are its state from earlier scans with Patch, and earlier requests for
 	// WAL.
@@ -197,6 +199,10 @@ func (r Request) run(files []*os.File, target *applier, may rights) (Result, err
 		}
 		_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 10)
 		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofThread, 0, bestEffort|level)
+	}
+	if !r.ModifiedSince.IsZero() {
+		isModified, err := hasModified(r.Volumes, r.ModifiedSince)
+		return Result{Unchanged: !isModified}, err
 	}
 	if r.Measure {
 		size, err := Measure(context.Background(), r.Volumes, r.Limit)

@@ -106,7 +106,38 @@ func (s *scanner) visitFile(v Volume) error {
 
 // Measure returns the bytes of the files in volumes, without holes. It stops counting above limit. It reads no file.
 func Measure(ctx context.Context, volumes []Volume, limit int64) (int64, error) {
-	c := counter{limit: limit}
+	c := counter{limit: limit, weigh: func(st *unix.Stat_t) int64 {
+		if isDirectory(st) {
+			return 0
+		}
+		return min(st.Size, st.Blocks*512) / max(int64(st.Nlink), 1)
+	}}
+	return c.count(ctx, volumes)
+}
+
+// hasModified reports whether an entry of some volumes was modified at or after a time. It stops at the first.
+func hasModified(volumes []Volume, since time.Time) (bool, error) {
+	c := counter{weigh: func(st *unix.Stat_t) int64 {
+		if time.Unix(st.Mtim.Unix()).Before(since) {
+			return 0
+		}
+		return 1
+	}}
+
+	found, err := c.count(context.Background(), volumes)
+	return found > 0, err
+}
+
+func isDirectory(st *unix.Stat_t) bool { return st.Mode&unix.S_IFMT == unix.S_IFDIR }
+
+// counter adds up the weights of entries, until the sum is above its limit.
+type counter struct {
+	weigh       func(*unix.Stat_t) int64
+	volume      Volume
+	size, limit int64
+}
+
+func (c *counter) count(ctx context.Context, volumes []Volume) (int64, error) {
 	for _, v := range volumes {
 		var st unix.Stat_t
 		if err := unix.Stat(v.Dir, &st); err != nil {
@@ -121,16 +152,10 @@ func Measure(ctx context.Context, volumes []Volume, limit int64) (int64, error) 
 	return c.size, nil
 }
 
-// counter is the state of Measure.
-type counter struct {
-	volume      Volume
-	size, limit int64
-}
-
 // add counts a name in an open directory, with all that is below it.
 func (c *counter) add(ctx context.Context, parent int, name string, st *unix.Stat_t) error {
-	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
-		c.size += min(st.Size, st.Blocks*512) / max(int64(st.Nlink), 1)
+	c.size += c.weigh(st)
+	if !isDirectory(st) {
 		return nil
 	}
 

@@ -1,0 +1,40 @@
+package disk
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/volume/copier"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// HasChanged reports whether anything in some volumes and paths of the machine was written, added or removed at or
+// after a time. It goes by the times of modification, so a new owner or mode does not count.
+func (d *Disk) HasChanged(ctx context.Context, names, paths []string, since time.Time) (bool, error) {
+	byName := map[string]string{}
+	names = slices.Clone(names)
+	for _, path := range paths {
+		byName[state.PathVolume(path)] = path
+		names = append(names, state.PathVolume(path))
+	}
+	slices.Sort(names)
+
+	d = d.WithPaths(byName)
+	volumes, err := d.Describe(ctx, names)
+	if err != nil {
+		return false, err
+	}
+
+	p, err := d.start(ctx, volumes, readOnly)
+	if err != nil {
+		return false, err
+	}
+	defer p.close()
+
+	if err := p.request(copier.Request{ModifiedSince: since, Urgent: true}); err != nil {
+		return false, err
+	}
+	result, err := p.result(ctx)
+	return !result.Unchanged, err
+}
