@@ -62,6 +62,8 @@ type Deploy struct {
 	Error   string  `json:"Error,omitempty"`
 	// Reasons has the private parts of Error.
 	Reasons reason.Table `json:"Reasons,omitempty"`
+	// Level is the swarm's when the deploy was submitted, from feature.WaysBack on.
+	Level int `json:"Level,omitempty"`
 	// Safe is set if the stack's failed deploys are undone, and its sites probed.
 	Safe bool `json:"Safe,omitempty"`
 	// Record is nil until a command that knows it has deployed the stack.

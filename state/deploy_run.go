@@ -40,6 +40,7 @@ type DeployRun struct {
 	// Undone is set once the Changes have been taken back, except those of the services in Stayed.
 	Undone bool `json:"Undone,omitempty"`
 	// Stayed lists the services that differ from the current deploy: this one, or Previous if this one is Undone.
+	// For a rollback, it also has those that differ from the deploy which it restores.
 	Stayed []StayedService `json:"Stayed,omitempty"`
 }
 
@@ -61,6 +62,8 @@ type ListedService struct {
 	After []Condition `json:"After,omitempty"`
 	// Built is set if its image is built from the project's own code.
 	Built bool `json:"Built,omitempty"`
+	// Code has the targets at which it mounts the whole project, or a build's context.
+	Code []string `json:"Code,omitempty"`
 	// Login is as secret as Service.RegistryAuth. It is deleted when the deploy ends.
 	Login string `json:"Login,omitempty"`
 }

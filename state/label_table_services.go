@@ -132,62 +132,62 @@ var serviceLabels = label.Table{
 	{
 		Key: LabelVolumeCopies, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeEvery, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeKeep, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumePause, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeFailover, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeMaxAge, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{ // package scope checks the secret
 		Key: LabelVolumeOffSite, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeKeepers, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeBefore, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeOffSiteEvery, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeOffSiteKeep, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelVolumeWAL, On: label.Service, Needs: feature.Base, Syntax: label.Together,
 		Deployer: label.Allowed, Viewer: label.Hidden, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Replication, Rollback: label.WithData,
+		Protection: label.Replication, Rollback: label.Stronger,
 	},
 	{
 		Key: LabelSharedBinds, On: label.Service, Needs: feature.Base, Syntax: label.Boolean,
@@ -203,13 +203,13 @@ var serviceLabels = label.Table{
 	{
 		Key: LabelVolumeBackup, On: label.Service, Needs: feature.Base, Syntax: label.Boolean,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Kept,
-		Protection: label.Backup, Rollback: label.WithData,
+		Protection: label.Backup, Rollback: label.Stronger,
 	},
 	{ // the backup goes to the swarm's store, which no deployer reads
 		Key: LabelMountBackup, Suffix: "TARGET", On: label.Service, Needs: feature.Base,
 		Syntax:   checkMountBackup,
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Kept,
-		Protection: label.Backup, Rollback: label.WithData,
+		Protection: label.Backup, Rollback: label.Stronger,
 	},
 
 	// Published ports.
@@ -217,7 +217,7 @@ var serviceLabels = label.Table{
 		Key: LabelPublish, Suffix: "PORT/PROTOCOL", On: label.Service, Needs: feature.Base, Syntax: checkPublishAt,
 		Items:    map[string]*feature.Feature{AllAddresses: feature.GuardedPorts},
 		Deployer: label.Allowed, Viewer: label.Shown, Containers: label.Withheld, OneOff: label.Dropped,
-		Protection: label.Addresses, Rollback: label.Reverted,
+		Protection: label.Addresses, Rollback: label.Stronger,
 	},
 
 	// Virtual IPs.

@@ -21,10 +21,13 @@ type DryRunRequest struct {
 	// a rollback. The managers check with them that no guard is lost or bypassed.
 	Sites    map[string]string `json:"Sites,omitzero"`
 	Restores bool              `json:"Restores,omitempty"`
-	// Listed names the services of the deploy, also the unchanged ones, if the client asks for LostPorts.
+	// Listed names the services of the deploy, also the unchanged ones.
 	Listed []string `json:"Listed,omitempty"`
-	// ShareData is as in DeployRequest.
-	ShareData bool `json:"ShareData,omitempty"`
+	// The rest is as in DeployRequest.
+	Inactive  []string `json:"Inactive,omitempty"`
+	Partial   bool     `json:"Partial,omitempty"`
+	ShareData bool     `json:"ShareData,omitempty"`
+	Seen      string   `json:"Seen,omitempty"`
 }
 
 // Change is one request to the API.
@@ -39,11 +42,15 @@ type Change struct {
 	Spec json.RawMessage `json:"Spec,omitempty"`
 }
 
-// DryRunResponse is empty if all changes would succeed.
+// DryRunResponse has no refusals if all changes would succeed.
 type DryRunResponse struct {
 	Refused []Refusal `json:"Refused"`
 	// RefusedSites are about the guards of the request's services. They have a Service instead of a Change.
 	RefusedSites []Refusal `json:"RefusedSites,omitempty"`
+	// RefusedData are about their data, in the same way.
+	RefusedData []Refusal `json:"RefusedData,omitempty"`
+	// Seen identifies the state of the request's Stack.
+	Seen string `json:"Seen,omitempty"`
 	// LostPorts are about the services in Listed. A deploy with any needs DeployRequest.ClosesPorts.
 	LostPorts []LostPorts `json:"LostPorts,omitempty"`
 }

@@ -49,6 +49,12 @@ type DeployRequest struct {
 	ClosesPorts bool `json:"ClosesPorts,omitempty"`
 	// ShareData is set if the user confirms that the stack may begin to write to the data of other stacks.
 	ShareData bool `json:"ShareData,omitempty"`
+	// Inactive names the services of the files whose profiles are not enabled.
+	Inactive []string `json:"Inactive,omitempty"`
+	// Seen is DryRunResponse.Seen of a confirmed plan. The deploy is refused if the stack has changed since.
+	Seen string `json:"Seen,omitempty"`
+	// Stayed is RollbackPlan.Stayed, for a rollback.
+	Stayed []state.StayedService `json:"Stayed,omitempty"`
 }
 
 // Deploy returns the request as a deploy in the queue of a stack.
@@ -58,6 +64,7 @@ func (r DeployRequest) Deploy(stack string) *state.Deploy {
 		Commit: r.Commit,
 		Run: &state.DeployRun{
 			Phase: state.PhaseQueued, Listed: r.Listed, Prune: r.Prune, Remove: r.Remove, Unused: r.Unused,
+			Stayed: r.Stayed,
 		},
 	}
 }

@@ -43,6 +43,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "stats-node", goldentest.JSON[NodeHistory]())
 	goldentest.Check(t, "webhook-spec", goldentest.JSON[WebhookSpec]())
 	goldentest.Check(t, "deploy-request", goldentest.JSON[DeployRequest]())
+	goldentest.Check(t, "rollback-plan", goldentest.JSON[RollbackPlan]())
 	goldentest.Check(t, "stack-check", goldentest.JSON[StackCheck]())
 	goldentest.Check(t, "stack-volume", goldentest.JSON[StackVolume]())
 	goldentest.Check(t, "verdict", goldentest.JSON[Verdict]())

@@ -81,6 +81,7 @@ var deployerTable = []deployerRow{
 	{"POST /meshswarm/stacks/<stack>/rotated?kind=secret&of=shop_key", "shop", 200, `"Same":false`},
 	{"GET /meshswarm/secrets/<secret>/files", "", 400, "does not have the files of a project"},
 	{"POST /meshswarm/secrets/<secret>/files", `""`, 400, "does not have the files of a project"},
+	{"GET /meshswarm/stacks/<stack>/rollback-plan?number=1", "", 200, `"Specs"`},
 	{"GET /meshswarm/stacks/<stack>/history", "", 200, `"Number":1`},
 	{"GET /meshswarm/stacks/<stack>/progress?number=0", "", 200, ""},
 	{"GET /meshswarm/stacks/<stack>/logs?grep=a", "", 200, "line of shop"},

@@ -114,6 +114,7 @@ POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
 POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /meshswarm/commands/t/stop
 DELETE /meshswarm/commands/t  POST /meshswarm/services/web/files
 DELETE /meshswarm/stacks/shop/history
+GET /meshswarm/stacks/shop/rollback-plan
 POST /meshswarm/stacks/shop/submit  GET /meshswarm/stacks/shop/progress  POST /meshswarm/stacks/shop/check
 POST /meshswarm/stacks/shop/stop  POST /meshswarm/stacks/shop/start  POST /meshswarm/stacks/shop/rotated
 GET /meshswarm/stacks/shop/volumes  POST /meshswarm/stacks/shop/discard  POST /meshswarm/access/ada/update

@@ -122,8 +122,13 @@ func (r *run) begin() {
 	r.enter(state.PhaseRunning)
 	r.Began = r.sw.Now
 	r.d.Services = slices.Clone(r.d.Services)
+
 	if err := Plan(r.d, r.sw); err != nil {
 		r.fail(&failure{summary: reason.FromError(err)})
+		return
+	}
+	if err := r.sw.Admit(r.d); err != nil {
+		r.fail(&failure{summary: reason.Foreign(err.Error())})
 		return
 	}
 	r.advance()

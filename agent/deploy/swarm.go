@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/pointer"
+	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 	"github.com/meshswarm/meshswarm/state/siteguard"
 )
@@ -22,6 +23,9 @@ type Swarm struct {
 	Stopping map[string]bool
 	// Sites returns the sites of all stacks. Only Step needs it.
 	Sites func() siteguard.Swarm
+	// Nodes is asked during an undo, and Admit when a deploy leaves its queue. Only Step needs them.
+	Nodes Inspector
+	Admit func(*state.Deploy) error
 }
 
 // Service is a service as the API shows it, except that its specs name their networks.
@@ -35,8 +39,8 @@ type Service struct {
 	Login, PreviousLogin string
 	// Stopped is set if its stack was stopped, until its turn to start has come.
 	Stopped bool
-	// KeepsFiles is set if a node keeps an unnamed volume with files for it.
-	KeepsFiles bool
+	// Kept are the unnamed volumes that nodes keep for it.
+	Kept []state.DataPath
 	// MergesFiles is set if the service's project files are in a volume that tasks have changed. LacksFiles is set if
 	// that volume holds another version of those files than the service's spec.
 	MergesFiles, LacksFiles bool
@@ -59,8 +63,8 @@ type Task struct {
 	// Crashes and Served are copied from state.Task.
 	Crashes int
 	Served  bool
-	// Ran is set if it is known to have reached the state running. Only500 is state.Task.AnswersOnly500.
-	Ran, Only500 bool
+	// Ran is set if it is known to have reached the state running.
+	Ran bool
 }
 
 // sorted returns the services by name.

@@ -68,6 +68,8 @@ func (m *farManager) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.removed++
 	case r.Method == http.MethodPost && path == api.RouteSubmitDeploy.For("shop").Path:
 		answer = m.deploy(r)
+	case path == api.RouteDryRun.Path:
+		answer = api.DryRunResponse{Seen: "1"}
 	case path == api.RouteSelf.Request().Path:
 		answer = object{"Name": "ada", "Role": api.RoleAdmin}
 	case path == "/info":

@@ -14,6 +14,7 @@ var table = []*Feature{
 	StackInputs,
 	StoreLosses,
 	UnnamedInUpdates,
+	WaysBack,
 }
 
 // AllPaths makes every path of the machine that tasks write to their data. The last release would upload such a path
@@ -44,6 +45,9 @@ var StoreLosses = &Feature{Since: 8, name: "the record of what an off-site store
 // UnnamedInUpdates has two parts: pre_start hooks share their slot's unnamed volumes, and nodes refuse a new image
 // whose files a written one would hide.
 var UnnamedInUpdates = &Feature{Since: 8, name: "a hook with unnamed volumes"}
+
+// WaysBack is what a deploy records for later rollbacks: the swarm's level, and the mounts with code.
+var WaysBack = &Feature{Since: 8, name: "the record of the mounts with code"}
 
 // Base is what every supported release has. It is no row of the table.
 var Base = &Feature{name: "a swarm"}

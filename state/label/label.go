@@ -126,7 +126,7 @@ const (
 	FixedAddresses Protection = "fixed-addresses"
 )
 
-// Rollback says what becomes of a service's label when a deploy is undone, and the service keeps its present data.
+// Rollback says what becomes of a service's label in a rollback.
 type Rollback uint8
 
 // The values of Rollback.
@@ -135,6 +135,8 @@ const (
 	Reverted Rollback = iota + 1
 	// WithData labels describe the data, and so stay as they are.
 	WithData
+	// Stronger labels get the values of the spec that protects more, together with their Protection.
+	Stronger
 )
 
 // Name returns the key as users read it, such as meshswarm.publish.PORT/PROTOCOL.

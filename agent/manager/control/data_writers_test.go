@@ -240,14 +240,14 @@ func TestDryRunOfSecondWriter(t *testing.T) {
 			}
 			answer, err := w.backend.DryRun(request)
 			w.must(err)
-			return answer.Refused
+			return answer.RefusedData
 		}
 		w.must(submitWriter(w.backend, "crm_db pg"))
 		w.pass(time.Minute)
 
 		got := refusals(api.DryRunRequest{Stack: "test"}, "test_web uploads", "test_db pg")
-		if len(got) != 1 || got[0].Change != 1 || !strings.Contains(got[0].Message, "--share-data") {
-			t.Errorf("without the flag, the dry run refuses %+v, want the second change", got)
+		if len(got) != 1 || got[0].Service != "test_db" || !strings.Contains(got[0].Message, "--share-data") {
+			t.Errorf("without the flag, the dry run refuses %+v, want the second service", got)
 		}
 		if got := refusals(api.DryRunRequest{Stack: "test", ShareData: true}, "test_db pg"); len(got) > 0 {
 			t.Errorf("with the flag, the dry run refuses %+v", got)
@@ -267,7 +267,9 @@ func TestDockersClientsShareData(t *testing.T) {
 		w.must(submitWriter(w.backend, "crm_db pg"))
 		w.pass(time.Minute)
 
-		made, err := w.backend.CreateService(*writerSpec("test_db pg"), "", false)
+		docker := *w.backend
+		docker.isOtherClient = true
+		made, err := docker.CreateService(*writerSpec("test_db pg"), "", false)
 		w.must(err)
 		if warnings := strings.Join(made.Warnings, "\n"); !strings.Contains(warnings, "of stack crm writes to it") {
 			t.Errorf("the warnings are %q, want one about the other stack", warnings)

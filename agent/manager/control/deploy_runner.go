@@ -126,6 +126,8 @@ func (d *deployRunner) step(ctx context.Context, c Cluster, stack string) (moved
 	draft := &draftCluster{trialCluster: trialCluster{c, c.Store().Branch()}}
 	v := draft.store.View()
 	history, sw := v.Deploys(stack), d.stackView(v, stack)
+	sw.Nodes = inspector{c, v}
+	sw.Admit = func(queued *state.Deploy) error { return d.admitQueued(c, v, queued) }
 	defer func() {
 		// The deploy is stored, so a panic would end every manager that takes over.
 		if cause := recover(); cause != nil {

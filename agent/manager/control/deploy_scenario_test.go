@@ -42,6 +42,7 @@ import (
 //	progress, took                      print what the last deploy waits for, or how long it has taken, to 10 s
 //	sites                               print the problems of the sites' tasks
 //	audit                               print the new entries of the audit log
+//	mounts                              print the services' volumes
 //	numbers                             print the deploy of each running task
 //	files                               print which tasks have started with which version of the project's files
 func TestDeployScenarios(t *testing.T) {
@@ -164,6 +165,12 @@ func (w *world) command(line string) (results []string) {
 	case "sites":
 		for _, site := range ListSites(w.store.View(), time.Now()) {
 			results = append(results, site.Route+": "+cmp.Or(site.TaskProblem, "no problem"))
+		}
+	case "mounts":
+		for _, s := range w.store.View().Services() {
+			for _, m := range s.Spec.TaskTemplate.ContainerSpec.Mounts {
+				results = append(results, s.Spec.Name+" "+m.Source)
+			}
 		}
 	case "numbers":
 		for _, t := range w.store.View().Tasks() {

@@ -41,6 +41,7 @@ import (
 //
 // The option env=fail-500 makes any image behave as error, and env=other-port keeps it from listening on 8080,
 // where only the image proxied listens.
+// Every image but app writes to its volume when it starts, and pg declares it as a VOLUME.
 // A hook's command is the number of seconds that it takes, and its exit code. Sites are served on port 80.
 type world struct {
 	t        testing.TB
@@ -164,8 +165,21 @@ func (c worldCluster) Propose(ctx context.Context, b state.Batch) (uint64, error
 	return c.w.proposer.Propose(ctx, b)
 }
 
-func (worldCluster) Volumes(context.Context, string, state.VolumeRequest) (state.VolumeAnswer, error) {
-	return state.VolumeAnswer{}, nil
+func (c worldCluster) Volumes(_ context.Context, _ string, r state.VolumeRequest) (answer state.VolumeAnswer, _ error) {
+	if r.Do == state.VolumesList {
+		answer.Volumes = []state.EngineVolume{{Name: "votes"}}
+	}
+
+	v := c.w.store.View()
+	for _, id := range r.Tasks {
+		t := v.Task(id)
+		name, _, _ := strings.Cut(v.Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec.Image, ":")
+		answer.Changed = name != "app" && len(r.Names) > 0
+		if name == "pg" {
+			answer.Declared = []string{"/data"}
+		}
+	}
+	return answer, nil
 }
 
 func (c worldCluster) Logs(context.Context, string, string, container.LogsOptions) (io.ReadCloser, bool, error) {
@@ -284,6 +298,11 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		s.Labels[state.LabelPreStart] = strings.ReplaceAll(value, ",", " ")
 	case "volume":
 		c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: value, Target: "/data"}}
+	case "external":
+		options := &mount.VolumeOptions{}
+		c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: value, Target: "/data", VolumeOptions: options}}
+	case "give-up":
+		s.Labels[state.LabelReplaceVolume] = value
 	case "files":
 		mountFiles(c, value)
 	case "replicas":

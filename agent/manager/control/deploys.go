@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/jsonbody"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/state"
+	"github.com/meshswarm/meshswarm/state/feature"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -80,15 +81,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 	if err := cmp.Or(checkRequest(stack, req), checkRecord(req.Record)); err != nil {
 		return p, err
 	}
-	if err := b.checkLostPorts(req); err != nil {
-		return p, err
-	}
-
-	cluster, err := b.Manager()
-	if err != nil {
-		return p, err
-	}
-	links := askForLinks(cluster, specsOf(req.Services)...)
+	lostPorts := b.checkLostPorts(req)
 
 	req.Origin = reason.Clip(req.Origin, 64)
 	withdraw := func() {}
@@ -96,7 +89,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 	for i := range req.Services {
 		sortPorts(&req.Services[i].Spec)
 	}
-	err = b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
+	err = b.transaction(func(c Cluster, v state.View) (ops []state.Op, _ error) {
 		req := req
 		req.Services = slices.Clone(req.Services)
 		b.limitRecord(v, stack, &req)
@@ -114,10 +107,7 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 		if err := deploy.Plan(planned, sw); err != nil {
 			return nil, apierr.Invalid("%w", err)
 		}
-		if err := b.checkDeployGuards(planned); err != nil {
-			return nil, err
-		}
-		if err := b.checkWriters(v, links, req.ShareData, specsOf(req.Services)...); err != nil {
+		if err := b.admitDeploy(c, v, planned, req, lostPorts); err != nil {
 			return nil, err
 		}
 		for _, text := range kept {
@@ -144,6 +134,9 @@ func (b *Backend) submit(stack string, by submitter, req api.DeployRequest) (p a
 			noteSecrets(v, found)
 			history = append(history, found)
 			ops = append(ops, state.Op{Action: state.Create, Object: found})
+		}
+		if err := checkConfirmed(v, stack, req.Seen); err != nil {
+			return nil, err
 		}
 		ops = slices.Concat(ops, b.appendDeploy(v, history, d), starts)
 		withdraw = b.audit.expect(d, by)
@@ -202,6 +195,9 @@ func checkRequest(stack string, req api.DeployRequest) error {
 		}
 		earlier[l.Name] = true
 	}
+	if len(req.Stayed) > 0 && req.Restores == 0 {
+		return apierr.Invalid("only a rollback can have Stayed")
+	}
 	for _, step := range req.Unused {
 		isContent := step.Kind == deploy.KindSecret || step.Kind == deploy.KindConfig
 		if step.Do != deploy.Remove || !isContent || len(step.After) > 0 {
@@ -236,12 +232,26 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 	ops := orphanedDeploys(v, d.Stack, b.Now())
 	d.Record = nextRecord(history, d.Record)
 	d.StackID = nextStackID(history)
+	noteWayBack(v, d)
 	d.Number = 1
 	if len(history) > 0 {
 		d.Number = history[len(history)-1].Number + 1
 	}
 	ops = append(ops, makeRoom(history, d)...)
 	return append(ops, state.Op{Action: state.Create, Object: d})
+}
+
+// noteWayBack records what later rollbacks need to know about a deploy, as far as the swarm can store that.
+func noteWayBack(v state.View, d *state.Deploy) {
+	if feature.WaysBack.At(v.Level()) {
+		d.Level = v.Level()
+		return
+	}
+
+	d.Run.Listed = slices.Clone(d.Run.Listed)
+	for i := range d.Run.Listed {
+		d.Run.Listed[i].Code = nil
+	}
 }
 
 // dispensable returns the oldest entry that can be deleted from a full history, or nil. It keeps the last successful

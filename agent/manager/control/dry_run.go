@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"encoding/json"
+	"slices"
 
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
@@ -27,25 +28,48 @@ func (b *Backend) DryRun(req api.DryRunRequest) (api.DryRunResponse, error) {
 	before := b.visible(whole)
 	trial.Node = trialNode{b.Node, &trialCluster{cluster, branch}}
 	if req.Stack != "" {
+		if err := checkConfirmed(before, req.Stack, req.Seen); err != nil {
+			return answer, err
+		}
 		trial.isPartOfDeploy = true
+		answer.Seen = stackDigest(before, req.Stack)
 		answer.RefusedSites = b.dryRunGuards(branch.View(), req)
 	}
+
+	var valid []api.Change
 	for i, c := range req.Changes {
 		if req.Stack != "" && !catchUp(b.visible(branch.View()), req.Stack, &c) {
 			continue
 		}
-		err := trial.dryRun(c)
-		if err == nil { // a deployer must not find out who uses a path that it may not mount
-			err = b.dryRunWriters(cluster, whole, req, c)
-		}
-		if err != nil {
+
+		if err := trial.dryRun(c); err != nil {
 			answer.Refused = append(answer.Refused, api.NewRefusal(i, err))
+		} else {
+			valid = append(valid, c)
 		}
 	}
-	if len(answer.Refused) == 0 { // otherwise the copy lacks some new specs
-		answer.LostPorts = b.dryRunPorts(before, b.visible(branch.View()), req.Listed)
+	if req.Stack == "" {
+		return answer, nil
+	}
+
+	for _, r := range b.dryRunData(cluster, whole, req, valid) {
+		answer.RefusedData = append(answer.RefusedData, r.forAPI())
+	}
+	if !req.Restores {
+		answer.LostPorts = b.dryRunPorts(before, b.visible(branch.View()), acceptedServices(req, answer.Refused))
 	}
 	return answer, nil
+}
+
+// acceptedServices returns the listed services of a dry run, without those whose new specs the copy lacks.
+func acceptedServices(req api.DryRunRequest, refused []api.Refusal) []string {
+	names := slices.Clone(req.Listed)
+	for _, r := range refused {
+		var spec swarm.Annotations
+		_ = json.Unmarshal(req.Changes[r.Change].Spec, &spec) // then it has no name
+		names = slices.DeleteFunc(names, func(name string) bool { return name == spec.Name })
+	}
+	return names
 }
 
 // catchUp adjusts a change to the stack's current objects, and reports whether it is still needed. A service is updated

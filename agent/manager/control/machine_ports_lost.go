@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
 
@@ -85,13 +84,13 @@ func (b *Backend) dryRunPorts(before, after state.View, listed []string) []api.L
 }
 
 // checkLostPorts refuses a deploy that would close a port which is in use.
-func (b *Backend) checkLostPorts(req api.DeployRequest) error {
+func (b *Backend) checkLostPorts(req api.DeployRequest) (refused []refusal) {
 	if req.ClosesPorts || req.Restores != 0 {
 		return nil
 	}
 	_, v, err := b.View()
 	if err != nil {
-		return err
+		return []refusal{{err: err}}
 	}
 
 	var specs []*swarm.ServiceSpec
@@ -99,14 +98,10 @@ func (b *Backend) checkLostPorts(req api.DeployRequest) error {
 		specs = append(specs, &req.Services[i].Spec)
 	}
 
-	var refusals []error
 	for _, l := range b.lostPorts(v, specs...) {
-		refusals = append(refusals, errors.New(l.Refusal()))
+		refused = append(refused, refusal{l.Service, apierr.Invalid("%s", l.Refusal())})
 	}
-	if len(refusals) > 0 {
-		return apierr.Invalid("%w", errors.Join(refusals...))
-	}
-	return nil
+	return refused
 }
 
 // mustClose reports whether a deploy has been told to close the machines of a service, so that it is not needless.

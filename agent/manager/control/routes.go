@@ -67,6 +67,7 @@ func (b *Backend) Handlers() map[*api.Route]httputils.APIFunc {
 		api.RouteSubmitDeploy:   b.handler(http.StatusAccepted, request.submitDeploy),
 		api.RouteCheckStack:     b.handler(http.StatusOK, request.checkStack),
 		api.RouteDeployProgress: b.handler(http.StatusOK, request.deployProgress),
+		api.RoutePlanRollback:   b.handler(http.StatusOK, request.planRollback),
 		api.RouteStopStack:      b.handler(http.StatusNoContent, request.stopStack),
 		api.RouteStartStack:     b.handler(http.StatusNoContent, request.startStack),
 		api.RouteStackVolumes:   b.handler(http.StatusOK, request.listStackVolumes),

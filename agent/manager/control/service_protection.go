@@ -176,29 +176,8 @@ func probeLabels(own map[string]string, next, _ *swarm.ServiceSpec) map[string]s
 	return own
 }
 
-// addressLabels returns the addresses of the ports that next publishes. A port that gets another number keeps them.
-func addressLabels(own map[string]string, next, present *swarm.ServiceSpec) map[string]string {
-	if next.EndpointSpec == nil || present.EndpointSpec == nil {
-		return nil
-	}
-
-	labelOf := func(p swarm.PortConfig) string { return state.LabelPublish + state.PortName(p) }
-	was, is := publishedNames(present.EndpointSpec), publishedNames(next.EndpointSpec)
-
-	labels := map[string]string{}
-	for _, p := range next.EndpointSpec.Ports {
-		for _, old := range present.EndpointSpec.Ports {
-			isSame := state.PortName(old) == state.PortName(p)
-			hasSameTarget := old.TargetPort == p.TargetPort && state.Protocol(old) == state.Protocol(p)
-			isRenumbered := hasSameTarget && !was[state.PortName(p)] && !is[state.PortName(old)]
-
-			addresses := own[labelOf(old)]
-			if addresses != "" && p.PublishedPort != 0 && (isSame || isRenumbered) {
-				labels[labelOf(p)] = addresses
-			}
-		}
-	}
-	return labels
+func addressLabels(_ map[string]string, next, present *swarm.ServiceSpec) map[string]string {
+	return deploy.BoundAddresses(next, present)
 }
 
 // secretEnvLabels returns the label of x-env, for the secrets that next still has, and the variables that it gives no

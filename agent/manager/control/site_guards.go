@@ -129,22 +129,16 @@ func inForce(v state.View, openings []siteguard.Opening) []siteguard.Opening {
 	return slices.DeleteFunc(openings, func(o siteguard.Opening) bool { return o.Route == "" })
 }
 
-// guardRefusal is why a site or port of a service cannot be as a change leaves it.
-type guardRefusal struct {
-	service string
-	err     error
-}
-
 // guardRefusals returns an error for each URL that would lose a guard, and for each of the openings at another site or
 // port. deployed is the stack of a deploy, or "".
 func (b *Backend) guardRefusals(
 	before, after siteguard.Swarm, change siteguard.Change, deployed string, openings []siteguard.Opening,
-) (all []guardRefusal) {
+) (all []refusal) {
 	isHidden := func(stack string) bool { return b.scope != nil && !b.scope.HasStack(stack) }
 	isRefused := map[string]bool{}
 	for _, l := range siteguard.Losses(before, after, change) {
 		if slices.ContainsFunc([]string{l.Was.Stack, l.Now.Stack, l.Source().Stack}, isHidden) {
-			return []guardRefusal{{err: errOthers}}
+			return []refusal{{err: errOthers}}
 		}
 
 		err := l.Err()
@@ -152,7 +146,7 @@ func (b *Backend) guardRefusals(
 		if !isInFiles && slices.Equal(before.Services[l.Now.Service].Sites, after.Services[l.Now.Service].Sites) {
 			err = l.ErrOfOther()
 		}
-		all = append(all, guardRefusal{l.Now.Service, apierr.Invalid("%w", err)})
+		all = append(all, refusal{l.Now.Service, apierr.Invalid("%w", err)})
 		isRefused[l.Now.Route()] = true
 	}
 
@@ -166,29 +160,16 @@ func (b *Backend) guardRefusals(
 			err = fmt.Errorf("after this rollback, %w. Make that change in the earlier version, and deploy it instead",
 				err)
 		}
-		all = append(all, guardRefusal{o.Service, apierr.Invalid("%w", err)})
+		all = append(all, refusal{o.Service, apierr.Invalid("%w", err)})
 	}
 	return all[:min(len(all), maxGuardRefusals)]
-}
-
-// joinRefusals returns an error with a line for each refusal, and the class of the first. It is nil without any.
-func joinRefusals(all []guardRefusal) error {
-	if len(all) == 0 {
-		return nil
-	}
-
-	err := all[0].err
-	for _, r := range all[1:] {
-		err = fmt.Errorf("%w\n%s", err, r.err.Error())
-	}
-	return err
 }
 
 // deployRefusals is guardRefusals for a whole deploy, which gives services the listed specs and removes others. It also
 // refuses the old openings of those services. A rollback keeps guards instead, so it is refused only if it cannot.
 func (b *Backend) deployRefusals(
 	v state.View, stack string, listed []*swarm.ServiceSpec, removed []string, restores bool,
-) []guardRefusal {
+) []refusal {
 	now := sitesWith(v, listed)
 	target := now.With(listed...).Without(removed...).Remembering(now)
 
@@ -213,18 +194,7 @@ func (b *Backend) deployRefusals(
 	return b.guardRefusals(now, target, change, stack, inForce(v, openings))
 }
 
-// checkDeployGuards refuses a planned deploy that would end without a guard, before it changes anything.
-func (b *Backend) checkDeployGuards(planned *state.Deploy) error {
-	_, whole, err := b.wholeView()
-	if err != nil {
-		return err
-	}
-
-	listed, removed := deploy.Target(planned)
-	return joinRefusals(b.deployRefusals(whole, planned.Stack, listed, removed, planned.Restores != 0))
-}
-
-// dryRunGuards is checkDeployGuards for a dry run. v is the whole swarm.
+// dryRunGuards is deployRefusals for a dry run. v is the whole swarm.
 func (b *Backend) dryRunGuards(v state.View, req api.DryRunRequest) (refused []api.Refusal) {
 	if b.scope != nil && !b.scope.HasStack(req.Stack) {
 		return nil // its changes are refused
@@ -238,9 +208,7 @@ func (b *Backend) dryRunGuards(v state.View, req api.DryRunRequest) (refused []a
 	}
 
 	for _, r := range b.deployRefusals(v, req.Stack, listedSpecs(v, req), removed, req.Restores) {
-		refusal := api.NewRefusal(0, r.err)
-		refusal.Service = r.service
-		refused = append(refused, refusal)
+		refused = append(refused, r.forAPI())
 	}
 	return refused
 }

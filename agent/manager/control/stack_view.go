@@ -25,7 +25,9 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 		case visibleService(s):
 			shown := tasks.deployService(s)
 			replicas := usage.Replicas(s)
-			shown.KeepsFiles = slices.ContainsFunc(replicas, keepsFiles)
+			for _, r := range replicas {
+				shown.Kept = append(shown.Kept, r.Kept...)
+			}
 			shown.MergesFiles, shown.LacksFiles = seededFiles(s, replicas)
 			sw.Services[s.Spec.Name] = shown
 		case slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return mayRun(v, t) }):
@@ -33,10 +35,6 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 		}
 	}
 	return sw
-}
-
-func keepsFiles(r *state.Replica) bool {
-	return slices.ContainsFunc(r.Kept, func(p state.DataPath) bool { return !p.Unused })
 }
 
 // seededFiles inspects the volumes that start with a project's files, on the node of the replica with the newest task.
@@ -92,7 +90,7 @@ func (v *taskView) deployService(s *state.Service) *deploy.Service {
 	for _, t := range v.TasksByService(s.ID) {
 		task := deploy.Task{Task: v.task(t), UpToDate: v.upToDate(s, t), Since: t.AppliedAt, Crashes: int(t.Crashes)}
 		task.Served = t.Served
-		task.Ran, task.Only500 = !t.RunningAt.IsZero(), t.AnswersOnly500()
+		task.Ran = !t.RunningAt.IsZero()
 		if t.Status.State == swarm.TaskStateRunning {
 			task.Since = t.RunningAt
 		} else if !t.RunningAt.IsZero() {

@@ -34,6 +34,7 @@ func mayHaveData(usage *state.Usage, s *state.Service, t *state.Task, n *state.N
 	}
 	// That was observed at its start. It may have changed a volume since.
 	isChanged := func(m mount.Mount) bool { return state.IsSeeded(m) && usage.Find(n.ID, m.Source).IsWritten() }
+	hasFiles := func(p state.DataPath) bool { return !p.Unused }
 	return slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), isChanged) ||
-		keepsFiles(usage.ReplicaOn(s, t.Slot, n))
+		slices.ContainsFunc(usage.ReplicaOn(s, t.Slot, n).Kept, hasFiles)
 }

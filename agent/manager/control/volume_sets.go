@@ -106,8 +106,8 @@ func (r request) awaitFirstSet() {
 	defer cancel()
 
 	name, _ := state.SplitVolumeRef(r.object)
-	mayHaveData := func(n *state.Node) bool { return n.Answers() && r.mayHaveData(ctx, n, name) }
-	if !slices.ContainsFunc(sched.VolumePlanner(r.view, r.Now()).FutureHolders(r.object), mayHaveData) {
+	needsSet := func(n *state.Node) bool { return n.Answers() && mayBeWritten(ctx, r.cluster, n, name) }
+	if !slices.ContainsFunc(sched.VolumePlanner(r.view, r.Now()).FutureHolders(r.object), needsSet) {
 		return
 	}
 
@@ -118,14 +118,14 @@ func (r request) awaitFirstSet() {
 	}
 }
 
-// mayHaveData reports false if a node confirms that one of its volumes still has only its starting files. If it finds
+// mayBeWritten reports false if a node confirms that one of its volumes still has only its starting files. If it finds
 // a change instead, it reports that to the leader at once.
-func (r request) mayHaveData(ctx context.Context, n *state.Node, name string) bool {
+func mayBeWritten(ctx context.Context, c Cluster, n *state.Node, name string) bool {
 	if !n.Volume(name).Unchanged {
 		return true
 	}
 
-	answer, err := r.cluster.Volumes(ctx, n.ID, state.VolumeRequest{Do: state.VolumesCompare, Name: name})
+	answer, err := c.Volumes(ctx, n.ID, state.VolumeRequest{Do: state.VolumesCompare, Name: name})
 	return err != nil || len(answer.Volumes) > 0
 }
 

@@ -77,7 +77,7 @@ type Request struct {
 	// with a descriptor.
 	Measure bool  `json:"measure,omitempty"`
 	Step    *Step `json:"step,omitempty"`
-	// ModifiedSince asks for no pass, but for Result.Unchanged: whether all entries were last modified before that time.
+	// ModifiedSince asks for no pass, but for Result.Unchanged: whether all entries are older than that.
 	ModifiedSince time.Time `json:"modifiedSince,omitzero"`
 
 	// The copier sets these. pages and follower are its state from earlier scans with Patch, and earlier requests for

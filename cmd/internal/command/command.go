@@ -31,6 +31,10 @@ type Program struct {
 	Commands func(*Program) []*cli.Command
 	// Manager, if set, is the client to use instead of Host. The dashboard sets it for the commands that it runs.
 	Manager *client.Client
+	// OnChecked, if set, gets the state of the stack that the plan of a deploy or rollback is for. A command that has
+	// such a state as Seen is refused if the stack has changed since.
+	OnChecked func(seen string)
+	Seen      string
 	// Laptop is set in a binary that has no node, and so no default socket.
 	Laptop bool
 	// DialTCP, if set, replaces the network on the way to the managers of an access file. Tests set it.

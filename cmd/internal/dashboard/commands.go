@@ -49,7 +49,7 @@ func newPageCommands(p *command.Program, managers []*client.Client) *pageCommand
 
 func (c *pageCommands) program(manager *client.Client, streams server.Streams) *command.Program {
 	return &command.Program{
-		In: streams.In, Out: streams.Out, Err: streams.Err,
+		In: streams.In, Out: streams.Out, Err: streams.Err, OnChecked: streams.OnChecked, Seen: streams.Seen,
 		Host: c.host, Context: c.context, Manager: manager, Commands: c.commands,
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/docker/docker/client"
@@ -45,6 +46,32 @@ func TestBrowserGetsNoToken(t *testing.T) {
 	}
 }
 
+// emptyManager returns the client of a manager whose stacks have no history.
+func emptyManager(t *testing.T) *client.Client {
+	dir := t.TempDir()
+	err := os.CopyFS(dir, fstest.MapFS{
+		"GET/info.json":                          {Data: []byte(`{"Swarm": {"ControlAvailable": true}}`)},
+		"GET/meshswarm/stacks/shop/history.json": {Data: []byte("[]")},
+		"GET/meshswarm/stacks/blog/history.json": {Data: []byte("[]")},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	node, err := nodetest.Start(filepath.Join(dir, "s"), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(node.Stop)
+
+	manager, err := client.NewClientWithOpts(client.WithHost("unix://" + filepath.Join(dir, "s")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { manager.Close() })
+	return manager
+}
+
 func TestPageDeployIsSealed(t *testing.T) {
 	t.Setenv("PRIVATE", "value")
 	for file, want := range map[string]string{
@@ -52,7 +79,7 @@ func TestPageDeployIsSealed(t *testing.T) {
 		"services: {web: {image: '${TYPED:?}', env_file: /dev/null}}": "local files cannot be read",
 	} {
 		var out bytes.Buffer
-		err := new(pageCommands).Deploy(t.Context(), nil,
+		err := new(pageCommands).Deploy(t.Context(), emptyManager(t),
 			server.Deployment{Stack: "shop", Variables: "# a comment\nexport TYPED = \"x\""},
 			server.Streams{In: strings.NewReader(file), Out: &out, Err: &out})
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -62,11 +89,7 @@ func TestPageDeployIsSealed(t *testing.T) {
 }
 
 func TestPageDeployNamesItsStack(t *testing.T) {
-	manager, err := client.NewClientWithOpts(client.WithHost("unix://" + filepath.Join(t.TempDir(), "none")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer manager.Close()
+	manager := emptyManager(t)
 	for typed, want := range map[string]string{"": "shop", "blog": "blog"} {
 		var got string
 		var out bytes.Buffer

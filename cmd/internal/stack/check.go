@@ -18,47 +18,84 @@ import (
 // maxCheck is the maximum size of a check's request, in bytes. It is the manager's limit.
 const maxCheck = 4 << 20
 
-// checkByManagers has the managers validate all of the plan's steps before the first one is carried out. They change
-// nothing.
-func (plan *stackPlan) checkByManagers(ctx context.Context) error {
+// check returns all reasons to refuse a plan, each with its place in the files. It changes nothing.
+func (plan *stackPlan) check(ctx context.Context) error {
+	refused, err := plan.askLeader(ctx)
+	if err != nil {
+		return err
+	}
+
+	if site := plan.checkSites(ctx); site != nil {
+		isSame := func(err error) bool { return err.Error() == site.Error() }
+		refused = append([]error{site}, slices.DeleteFunc(refused, isSame)...)
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	return errors.Join(append(refused, errors.New("nothing was changed"))...)
+}
+
+// askLeader has the leader try all of the plan's steps, and returns its refusals.
+func (plan *stackPlan) askLeader(ctx context.Context) (refused []error, _ error) {
+	request := api.DryRunRequest{
+		Stack: plan.stack.Name, Sites: plan.listedSites(), Restores: plan.restores != nil, Seen: plan.p.Seen,
+		Inactive: plan.stack.Inactive, Partial: plan.o.chosen != nil, ShareData: plan.o.shareData,
+	}
+	for _, s := range plan.stack.Services {
+		request.Listed = append(request.Listed, s.Spec.Name)
+	}
+
 	var steps []planStep
-	request := api.DryRunRequest{Stack: plan.stack.Name, Sites: plan.listedSites(), Restores: plan.restores != nil}
-	request.Listed = plan.mayLosePorts()
-	request.ShareData = plan.o.shareData
 	for _, s := range plan.steps {
 		if s.change == nil {
 			continue
 		}
+
 		change, err := s.change()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		change.Do, change.Kind = s.do, s.kind
 		steps = append(steps, s)
 		request.Changes = append(request.Changes, change)
 	}
-	if len(steps) == 0 && request.Sites == nil && request.Listed == nil {
-		return nil
+
+	mayBeRefused := len(steps) > 0 || request.Sites != nil || plan.o.hasOpenMachines
+	if !mayBeRefused && plan.p.OnChecked == nil {
+		return nil, nil
 	}
+
 	body, err := json.Marshal(request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(body) > maxCheck {
 		plan.dryRunNote("the stack is too large for the managers to check it before it is deployed")
-		return nil
+		return nil, nil
 	}
+
 	answer, err := api.New(plan.node).DryRun(ctx, request)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	plan.lostPorts = answer.LostPorts
-	return plan.refusalErrors(steps, answer)
+	if answer.Seen == "" {
+		return nil, errOldLeader
+	}
+
+	plan.lostPorts, plan.seen = answer.LostPorts, answer.Seen
+	if plan.p.OnChecked != nil {
+		plan.p.OnChecked(answer.Seen)
+	}
+	return plan.refusalErrors(steps, answer), nil
 }
 
-// refusalErrors returns an error with everything that the managers refused, each with its place in the files. It omits
-// what only follows from another refusal, such as a service whose network was refused.
-func (plan *stackPlan) refusalErrors(steps []planStep, answer api.DryRunResponse) error {
+// errOldLeader refuses a leader of 0.7, which would let a deploy harm data.
+var errOldLeader = errors.New("the swarm's leader runs an older meshswarm, which cannot check this change: run " +
+	"`meshswarm upgrade` first")
+
+// refusalErrors returns everything that the leader has refused, each with its place in the files. It omits what only
+// follows from another refusal, such as a service whose network was refused.
+func (plan *stackPlan) refusalErrors(steps []planStep, answer api.DryRunResponse) []error {
 	refused := answer.Refused
 	missing := map[string]bool{}
 	for _, r := range refused {
@@ -80,11 +117,22 @@ func (plan *stackPlan) refusalErrors(steps []planStep, answer api.DryRunResponse
 		text := strings.TrimPrefix(r.Message, step.kind+" "+step.name+": ")
 		errs = append(errs, errors.New(place+step.object()+": "+text))
 	}
-	errs = slices.Concat(errs, plan.guardErrors(answer.RefusedSites), plan.portErrors(), plan.renameHints(refused))
-	if len(errs) > 0 {
-		errs = append(errs, errors.New("nothing was changed"))
+
+	for _, r := range answer.RefusedData {
+		errs = append(errs, errors.New(plan.placeOf(r.Service)+r.Message))
 	}
-	return errors.Join(errs...)
+	if len(answer.RefusedData) > 0 && plan.restores != nil {
+		errs = append(errs, errors.New("if the remedy needs an edit, deploy the earlier files instead"))
+	}
+	return slices.Concat(errs, plan.guardErrors(answer.RefusedSites), plan.portErrors(), plan.renameHints(refused))
+}
+
+// placeOf is at for the service with a name, which the files may lack.
+func (plan *stackPlan) placeOf(service string) string {
+	if s := plan.service(service); s != nil {
+		return at(s)
+	}
+	return ""
 }
 
 // references lists the networks, secrets and configs of a service: kind and name.

@@ -169,7 +169,7 @@ func (plan *stackPlan) whyHeld(ctx context.Context, d *stackdefaults.Default, s 
 		return "", err
 	case d == stackdefaults.ImageVolumes && !plan.replacesTasks(s, have):
 		paths, err := plan.droppedPaths(ctx, have)
-		if len(paths) > 0 { // with the label, checkDropped would let a later deploy lose them
+		if len(paths) > 0 { // with the label, the leader would let a later deploy lose them
 			return fmt.Sprintf("its next tasks start without what the running ones have written to %s: save it with "+
 				"`%s`", paths[0], api.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer)), nil
 		}

@@ -239,7 +239,9 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			list.Volumes = append(list.Volumes, v)
 		}
 		answer(list)
-	case "GET/meshswarm/stats", "POST/meshswarm/dry-run", "POST/meshswarm/stacks/shop/rotated":
+	case "POST/meshswarm/dry-run":
+		answer(api.DryRunResponse{Seen: "1"})
+	case "GET/meshswarm/stats", "POST/meshswarm/stacks/shop/rotated":
 		answer(struct{}{})
 	case "POST/meshswarm/stacks/shop/submit":
 		var request api.DeployRequest

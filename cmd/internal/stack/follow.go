@@ -215,6 +215,9 @@ func (f *follower) isHidden(m state.DeployMessage) bool {
 // finish returns the error of a deploy that has gone wrong, or prints where its sites are.
 func (f *follower) finish(ctx context.Context) error {
 	p := f.last
+	wasAnnounced := func(s state.StayedService) bool { return f.hasStayed(s.Name) }
+	p.Stayed = slices.DeleteFunc(slices.Clone(p.Stayed), wasAnnounced)
+
 	switch {
 	case p.Outcome == state.DeployFailed:
 		return f.report(p)

@@ -49,7 +49,10 @@ func (plan *stackPlan) keepGuards() {
 	var specs []*swarm.ServiceSpec
 	for i := range plan.stack.Services {
 		spec := &plan.stack.Services[i].Spec
-		siteguard.SetSites(spec, kept.Services[spec.Name].Sites)
+		if sites := kept.Services[spec.Name].Sites; !slices.Equal(sites, state.SitesOf(spec.Labels)) {
+			siteguard.SetSites(spec, sites)
+			plan.recordStayed(spec.Name, "keeps the guards of its sites")
+		}
 		specs = append(specs, spec)
 	}
 

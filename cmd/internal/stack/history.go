@@ -15,6 +15,8 @@ type stackHistory struct {
 	safe bool
 	// restores is the entry that a rollback returns to; nil in other plans.
 	restores *state.Deploy
+	// stayed names whatever a rollback does not restore.
+	stayed []state.StayedService
 	// wanted are the services of this deploy's entry.
 	wanted []state.DeployedService
 }

@@ -9,20 +9,6 @@ import (
 
 // A deploy closes the machines of the services from 0.6. If one of them uses a port there, that needs --adopt-defaults.
 
-// mayLosePorts returns api.DryRunRequest.Listed.
-func (plan *stackPlan) mayLosePorts() (names []string) {
-	if !plan.o.hasOpenMachines || plan.restores != nil {
-		return nil
-	}
-
-	for _, s := range plan.stack.Services {
-		if _, exists := plan.have.services[s.Spec.Name]; exists {
-			names = append(names, s.Spec.Name)
-		}
-	}
-	return names
-}
-
 // portErrors returns an error for each service that would lose a port, with its place in the files.
 func (plan *stackPlan) portErrors() (errs []error) {
 	if plan.o.adopt {

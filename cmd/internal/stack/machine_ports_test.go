@@ -18,7 +18,7 @@ import (
 func TestLostPortsNeedAdoptDefaults(t *testing.T) {
 	web := compose.Service{At: "compose.yaml:3"}
 	web.Spec.Name = "shop_web"
-	node := nodeAnsweringDryRun(t, api.DryRunResponse{LostPorts: []api.LostPorts{
+	node := nodeAnsweringDryRun(t, api.DryRunResponse{Seen: "1", LostPorts: []api.LostPorts{
 		{Service: "shop_web", Ports: []api.MachinePort{{Protocol: "tcp", Port: 5432}}, Remedy: "add the line"},
 	}})
 
@@ -38,7 +38,7 @@ func TestLostPortsNeedAdoptDefaults(t *testing.T) {
 		plan.have = &stackState{services: map[string]swarm.Service{"shop_web": {Spec: web.Spec}}}
 
 		got := ""
-		if err := plan.checkByManagers(t.Context()); err != nil {
+		if err := plan.check(t.Context()); err != nil {
 			got, _, _ = strings.Cut(err.Error(), "\n")
 		}
 		if got != c.want || (plan.describeLostPorts() != nil) != c.o.hasOpenMachines {

@@ -3,13 +3,14 @@ package stack
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/state"
@@ -107,30 +108,28 @@ func TestSafeStacksPruneLast(t *testing.T) {
 	}
 }
 
-func TestWhatARollbackKeeps(t *testing.T) {
-	const once = "depends_on: {migrate: {condition: service_completed_successfully}}"
-	const before = "migrate: {image: 'app:1'}, seed: {image: 'app:1', restart: 'no'}, " +
-		"web: {image: 'app:1', volumes: ['/a:/etc/a:ro'], " + once + "}"
-	const now = "migrate: {image: 'app:2'}, added: {image: x}, db: {image: db, volumes: ['data:/d'], x-copies: {}}, " +
-		"seed: {image: 'app:2', restart: 'no'}, " +
-		"web: {image: 'app:2', volumes: ['other:/d', '/b:/etc/a:ro'], x-copies: {every: 5m}, " + once + "}"
-	plan := planOver(t, &compose.Stack{Name: "s"}, now+", by-hand: {image: x}")
-	for i, files := range []string{before, now} {
-		earlier := planOver(t, loadServices(t, files), "")
-		stepsOf(t, earlier)
-		plan.history = append(plan.history, state.Deploy{Number: i + 1, Services: earlier.wanted})
-	}
+func TestRollbackFollowsTheLeadersPlan(t *testing.T) {
+	var notes strings.Builder
+	plan := planOver(t, &compose.Stack{Name: "s"}, "added: {image: x}, seed: {image: 'app:2'}, web: {image: 'app:2'}")
+	plan.p.Err = &notes
+
+	earlier := planOver(t, loadServices(t, "web: {image: 'app:1'}"), "")
+	stepsOf(t, earlier)
+	plan.history = []state.Deploy{{Number: 1, Services: earlier.wanted}}
 	plan.restores = &plan.history[0]
-	plan.restoreServices([]swarm.Task{{ServiceID: "seed", Status: swarm.TaskStatus{State: swarm.TaskStateComplete}}})
-	want := "remove added, keep migrate, keep seed, update web"
-	if got := stepsOf(t, plan); got != want {
-		t.Errorf("%s, want %s", got, want)
+
+	stayed := []state.StayedService{{Name: "s_seed", Why: "it stays as it is"}}
+	plan.restoreServices(api.RollbackPlan{
+		Specs:  []swarm.ServiceSpec{plan.have.services["s_seed"].Spec, earlier.wanted[0].Spec},
+		Remove: []string{"s_added"}, Stayed: stayed,
+	})
+
+	if got, want := stepsOf(t, plan), "remove added, keep seed, update web"; got != want {
+		t.Errorf("the steps are %q, want %q", got, want)
 	}
-	web := plan.service("s_web").Spec
-	c := web.TaskTemplate.ContainerSpec
-	got := fmt.Sprintln(c.Image, c.Mounts[0].Source, c.Mounts[1].Source, deploy.HasCopies(&web))
-	if got != "app:1 s_other /a true\n" {
-		t.Error(got)
+	got := plan.request().Stayed
+	if !slices.Equal(got, stayed) || notes.String() != "note: service s_seed stays as it is\n" {
+		t.Errorf("the history gets %v, and the output %q, want the service that stays", got, notes.String())
 	}
 }
 

@@ -121,55 +121,15 @@ func TestRenameHints(t *testing.T) {
 	}
 }
 
-func TestRenamedServiceKeepsItsFiles(t *testing.T) {
-	const startsEmpty = ", deploy: {labels: {" + state.LabelReplaceVolume + ": /db}}"
-	for name, c := range map[string]struct {
-		files, path string
-		isRefused   bool
-	}{
-		"a renamed service": {"b: {image: 'db:2'}", "/db", true},
-		"another image":     {"b: {image: web}", "/db", false},
-		"only a cache":      {"b: {image: 'db:2'}", "/var/cache/db", false},
-		"on purpose":        {"b: {image: 'db:2'" + startsEmpty + "}", "/db", false},
-		"with the volume":   {"b: {image: 'db:2', volumes: ['data:/db']}", "/db", false},
-	} {
-		kept := state.DataPath{Kind: state.PathKept, Path: c.path, Service: "s_a", Slot: 1, Volume: "s_data"}
-		stats := api.Stats{Paths: []state.NodePath{{DataPath: kept}}}
-		plan, _ := deployCase{files: c.files, running: "a: {image: 'db:1'}", stats: stats}.plan(t)
-		have := plan.have.services["s_a"]
-		stackdefaults.New().Apply(&have.Spec, stackdefaults.OfServices)
+func TestServiceThatStaysIsNamed(t *testing.T) {
+	for want, inactive := range map[string][]string{"--prune removes it": nil, "profile is not enabled": {"s_a"}} {
+		plan, said := deployCase{files: "b: {image: web}", running: "a: {image: db}"}.plan(t)
+		plan.stack.Inactive = inactive
 
-		err := plan.checkRenamed(t.Context(), &plan.stack.Services[0])
-		if (err != nil) != c.isRefused || (err != nil && !strings.Contains(err.Error(), "`name: s_data`")) {
-			t.Errorf("%s: checkRenamed() = %v, want a refusal that names the volume: %t", name, err, c.isRefused)
+		plan.noteLeftOver()
+		if got := said.String(); !strings.HasPrefix(got, "note: service s_a ") || !strings.Contains(got, want) {
+			t.Errorf("got %q, want a note with %q", got, want)
 		}
-	}
-}
-
-func TestServiceThatIsNoLongerInTheFiles(t *testing.T) {
-	const volume = ", volumes: ['data:/data']}"
-	const old, noted, refused = "a: {image: db" + volume, "note: service s_a is not", "refused: "
-	for name, c := range map[string]struct {
-		files, running, want string
-		shareData            bool
-	}{
-		"a renamed one":     {files: "b: {image: 'db:2'" + volume, running: old, want: refused},
-		"another image":     {files: "b: {image: other" + volume, running: old, want: refused},
-		"its own program":   {files: "b: {image: db, entrypoint: [sh]" + volume, running: old, want: refused},
-		"which is meant":    {files: "b: {image: other" + volume, running: old, shareData: true, want: noted},
-		"a reader":          {files: "b: {image: db, volumes: ['data:/data:ro']}", running: old, want: noted},
-		"without a replica": {files: "b: {image: db, deploy: {replicas: 0}" + volume, running: old, want: noted},
-	} {
-		t.Run(name, func(t *testing.T) {
-			plan, said := deployCase{files: c.files, running: c.running}.plan(t)
-			plan.o.shareData = c.shareData
-			if err := plan.checkLeftOver(t.Context()); err != nil {
-				said.WriteString("refused: " + err.Error())
-			}
-			if !strings.HasPrefix(said.String(), c.want) || !strings.Contains(said.String(), "--prune") {
-				t.Errorf("%q, want %q", said, c.want)
-			}
-		})
 	}
 }
 

@@ -76,8 +76,9 @@ type stackPlan struct {
 	current, ids map[string]string
 	// renewed has the logins that replace expired ones, by the name of their service.
 	renewed map[string]string
-	// lostPorts is from the managers' check.
+	// lostPorts and seen are from the leader's check.
 	lostPorts []api.LostPorts
+	seen      string
 	// knownStats is the result of stats, once that was called.
 	knownStats *api.Stats
 	// declared has the results of declaredVolumes, by tag.

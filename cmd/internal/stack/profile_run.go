@@ -205,7 +205,7 @@ func (f *Profiles) plan(ctx context.Context, node *client.Client, stack *compose
 	if len(plan.have.services) == 0 {
 		fmt.Fprintf(f.p.Err, "note: stack %s is not deployed\n", stack.Name)
 	}
-	return plan, errors.Join(plan.externalVolumes(ctx), plan.checkByManagers(ctx))
+	return plan, plan.check(ctx)
 }
 
 // forCommands returns the spec of a service that exists only for one-off commands.

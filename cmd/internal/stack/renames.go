@@ -11,8 +11,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/pointer"
-	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -63,91 +61,22 @@ func (plan *stackPlan) describeTakeover(old *swarm.ServiceSpec) string {
 	return "and moves its sites without downtime"
 }
 
-// checkRenamed refuses a new service that would start without the data in the unnamed volumes of one with the same
-// image that is no longer in the files.
-func (plan *stackPlan) checkRenamed(ctx context.Context, s *compose.Service) error {
-	if _, exists := plan.have.services[s.Spec.Name]; exists || plan.o.chosen != nil {
-		return nil
-	}
-
-	givenUp := state.ReplacedVolumes(s.Spec.Labels)
-	for _, old := range plan.have.sortedServices() {
-		isInFiles := plan.service(old.Spec.Name) != nil || plan.isInactive(old.Spec.Name)
-		if isInFiles || repositoryOf(&old.Spec) != repositoryOf(&s.Spec) {
-			continue
-		}
-		kept, err := plan.keptWithData(ctx, &compose.Service{Spec: old.Spec})
-		if err != nil {
-			return err
-		}
-		for _, p := range kept {
-			isMounted := slices.Contains(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec), p.Volume)
-			isGivenUp := slices.Contains(givenUp, p.Path)
-			if p.Slot > 1 || p.KindFor(&old.Spec) == state.DataCache || isMounted || isGivenUp {
-				continue
-			}
-
-			return fmt.Errorf("%sservice %s would start without the files that %s has in %s: %s; to start empty, give "+
-				"it the label %s=%s under deploy.labels\nnothing was changed", at(s), s.Spec.Name, old.Spec.Name,
-				p.Path, p.KeptRemedy(), state.LabelReplaceVolume, strings.Join(append(givenUp, p.Path), ","))
-		}
-	}
-	return nil
-}
-
-// checkLeftOver names the services that the files no longer have, and that stay. Their data is protected like that of
-// another stack, because a renamed database would otherwise run twice on the same files.
-func (plan *stackPlan) checkLeftOver(context.Context) error {
+// noteLeftOver names the services that keep running although the deploy does not list them.
+func (plan *stackPlan) noteLeftOver() {
 	if plan.o.chosen != nil {
-		return nil
+		return
 	}
 
 	for _, old := range plan.have.sortedServices() {
-		name := old.Spec.Name
-		if plan.service(name) != nil || plan.removes(name) {
-			continue
-		}
-
-		if err := plan.checkSuccessors(&old.Spec); err != nil {
-			return fmt.Errorf("%w. If both are meant to write there, deploy once with --share-data\n"+
-				"nothing was changed", err)
-		}
-		if !plan.isInactive(name) {
+		switch name := old.Spec.Name; {
+		case plan.service(name) != nil || plan.removes(name):
+		case plan.isInactive(name):
+			plan.note("service %s stays, although its profile is not enabled: `meshswarm service rm %[1]s` removes "+
+				"it", name)
+		default:
 			plan.note("service %s is not in the files, and stays: --prune removes it", name)
 		}
 	}
-	return nil
-}
-
-// checkSuccessors refuses a new service that would run beside a service which is left over, on the same data. A service
-// of an inactive profile is still in the files, so only another one with its image counts as its successor.
-func (plan *stackPlan) checkSuccessors(old *swarm.ServiceSpec) error {
-	if plan.o.shareData || !mayRun(old) {
-		return nil
-	}
-
-	for i := range plan.stack.Services {
-		s := &plan.stack.Services[i]
-		isNew := plan.have.services[s.Spec.Name].ID == ""
-
-		switch {
-		case !isNew || !mayRun(&s.Spec) || !deploy.SharesData(&s.Spec, old):
-		case !plan.isInactive(old.Name):
-			return fmt.Errorf("%sservice %s would write to the same volume as %s, which is no longer in the files: if "+
-				"you have renamed it, deploy with --prune", at(s), s.Spec.Name, old.Name)
-		case repositoryOf(&s.Spec) == repositoryOf(old):
-			return fmt.Errorf("%sservice %s would write to the same volume as %s, whose profile is not enabled: "+
-				"remove that with `meshswarm service rm %[3]s`", at(s), s.Spec.Name, old.Name)
-		}
-	}
-	return nil
-}
-
-// mayRun reports whether a service keeps a task running.
-func mayRun(spec *swarm.ServiceSpec) bool {
-	replicas := pointer.Value(spec.Mode.Replicated).Replicas
-	isScaledDown := replicas != nil && *replicas == 0
-	return !isScaledDown && !state.ModeOf(spec.Mode).Job()
 }
 
 // warnOfTwin warns if a new stack, which is named after its directory, has the same services as another one.
@@ -159,7 +88,7 @@ func (plan *stackPlan) warnOfTwin(context.Context) error {
 	for _, old := range plan.have.all {
 		stack := old.Spec.Labels[compose.LabelStack]
 		s := plan.stack.Service(strings.TrimPrefix(old.Spec.Name, stack+"_"))
-		if stack == "" || s == nil || repositoryOf(&s.Spec) != repositoryOf(&old.Spec) {
+		if stack == "" || s == nil || deploy.Repository(&s.Spec) != deploy.Repository(&old.Spec) {
 			continue
 		}
 		matches[stack]++
@@ -170,13 +99,4 @@ func (plan *stackPlan) warnOfTwin(context.Context) error {
 		}
 	}
 	return nil
-}
-
-// repositoryOf returns the name of a service's image, without its tag and digest.
-func repositoryOf(spec *swarm.ServiceSpec) string {
-	name, _, _ := strings.Cut(spec.Labels[compose.LabelImage], "@")
-	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
-		return name[:colon]
-	}
-	return name
 }

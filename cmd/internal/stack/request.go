@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -18,11 +19,12 @@ import (
 func (plan *stackPlan) request() api.DeployRequest {
 	r := api.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune, Record: plan.record()}
 	r.Commit = plan.commit()
-	r.ShareData = plan.o.shareData
+	r.ShareData, r.Seen = plan.o.shareData, plan.p.Seen
+	r.Inactive, r.Stayed = plan.stack.Inactive, plan.stayed
 	r.Partial = plan.o.chosen != nil
 	r.ClosesPorts = plan.o.adopt && plan.o.hasOpenMachines
 	for _, s := range plan.stack.Services {
-		listed := state.ListedService{Name: s.Spec.Name, Built: s.Build != nil}
+		listed := state.ListedService{Name: s.Spec.Name, Built: s.Build != nil, Code: plan.codeTargets(&s)}
 		for _, d := range s.After {
 			listed.After = append(listed.After, state.Condition{
 				Service: plan.stack.Service(d.Service).Spec.Name, Is: d.Condition, Optional: !d.Required,
@@ -37,8 +39,9 @@ func (plan *stackPlan) request() api.DeployRequest {
 		r.Restores = plan.restores.Number
 	}
 
-	// The leader would prune every service that is not listed, so with inactive profiles it gets the names instead.
-	r.Prune = r.Prune && len(plan.stack.Inactive) == 0
+	// The leader would prune every service that is not listed. With inactive profiles, or a plan that a person has
+	// confirmed, it gets the names instead.
+	r.Prune = r.Prune && len(r.Inactive) == 0 && r.Seen == ""
 	if !r.Prune {
 		for _, s := range plan.removed {
 			r.Remove = append(r.Remove, s.Spec.Name)
@@ -51,6 +54,22 @@ func (plan *stackPlan) request() api.DeployRequest {
 		}
 	}
 	return r
+}
+
+// codeTargets returns where a service mounts the whole project, or the context of one of its builds.
+func (plan *stackPlan) codeTargets(s *compose.Service) (targets []string) {
+	if plan.o.files == nil {
+		return nil
+	}
+
+	for _, b := range plan.o.files.Binds {
+		isContext := func(o compose.Service) bool { return o.Build != nil && o.Build.Context == b.Source }
+		isCode := b.Source == plan.o.files.Dir || slices.ContainsFunc(plan.stack.Services, isContext)
+		if b.Service == s.Key && isCode {
+			targets = append(targets, path.Clean(b.Target))
+		}
+	}
+	return targets
 }
 
 // runsOnce reports whether other services wait for s to complete. In a rollback, it reports whether the newest deploy

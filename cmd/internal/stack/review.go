@@ -12,30 +12,21 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
-// review refuses a plan that would lose data or that the managers refuse, and prints its notes and warnings.
+// review refuses a plan that the leader would refuse, and prints its notes and warnings.
 func (plan *stackPlan) review(ctx context.Context) error {
-	if err := plan.externalVolumes(ctx); err != nil {
+	if err := plan.check(ctx); err != nil {
 		return err
 	}
-	ofService := []func(context.Context, *compose.Service) error{
-		plan.checkKept, plan.checkDropped, plan.checkRenamed,
-	}
-	for i := range plan.stack.Services {
-		for _, check := range ofService {
-			if err := check(ctx, &plan.stack.Services[i]); err != nil {
-				return err
-			}
-		}
-	}
-	ofStack := []func(context.Context) error{
-		plan.sharedVolumes, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
-		plan.warnOfTwin, plan.warnOfNoWAL, plan.warnOfShortShutdowns,
-	}
-	for _, check := range ofStack {
-		if err := check(ctx); err != nil {
+
+	for _, warn := range []func(context.Context) error{
+		plan.sharedVolumes, plan.warnOfLeftFiles, plan.warnOfTwin, plan.warnOfNoWAL, plan.warnOfShortShutdowns,
+	} {
+		if err := warn(ctx); err != nil {
 			return err
 		}
 	}
+
+	plan.noteLeftOver()
 	plan.noteClosedPaths()
 	plan.explainDefaults()
 	for _, loss := range plan.losses() {
@@ -53,7 +44,7 @@ func withRefusals(ctx context.Context, node *client.Client, stack *compose.Stack
 	o.DryRun, o.Resolve = true, resolveNever
 	plan, err := planStack(ctx, silent, node, stack, &o)
 	if err == nil {
-		err = plan.checkByManagers(ctx)
+		err = plan.check(ctx)
 	}
 	return errors.Join(found, cmp.Or(err, errors.New("nothing was changed")))
 }

@@ -37,7 +37,7 @@ func rollbackCommand(p *command.Program) *cli.Command {
 		Name: "rollback", Usage: "Roll a stack back to an earlier deploy", ArgsUsage: "STACK [DEPLOY]",
 		Description: "Without a number from `stack history` it uses the last successful deploy before the newest " +
 			"one.\n" +
-			"It runs no hooks, and leaves volumes and their mounts as they are.",
+			"It runs no hooks, takes no written data away, and weakens no protection. Its plan names what stays.",
 		Flags: []cli.Flag{
 			flags.Bool(&o.Detach, "detach,d", "Do not wait until the tasks run"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
@@ -121,16 +121,21 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 		plan.p.Warn([]string{fmt.Sprintf("warning: deploy %d has failed, and a rollback to it is not undone if it "+
 			"fails too", d.Number)})
 	}
-	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(d.Stack)})
-	if err != nil {
-		return err
-	}
+
 	if err := checkLevel(ctx, plan.node); err != nil {
 		return err
 	}
+	earlier, err := api.New(plan.node).PlanRollback(ctx, d.Stack, d.Number)
+	if api.IsUnknownRoute(err) {
+		return errOldLeader
+	}
+	if err != nil {
+		return err
+	}
+
 	plan.defaults = plan.restoredDefaults()
 	plan.safe = plan.defaults.Safe
-	plan.restoreServices(tasks)
+	plan.restoreServices(earlier)
 	plan.keepGuards()
 	if err := plan.orderServices(ctx); err != nil {
 		return err
@@ -140,9 +145,10 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 		return fmt.Errorf("deploy %d needs what has been removed: %s. Create that again with the same name, or choose "+
 			"another deploy; nothing was changed", d.Number, strings.Join(gone, ", "))
 	}
-	if err := plan.checkByManagers(ctx); err != nil {
+	if err := plan.check(ctx); err != nil {
 		return err
 	}
+	plan.printPorts()
 	plan.printFiles(ctx)
 	plan.printSteps()
 	plan.printInterruptions(ctx)
@@ -168,54 +174,34 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 		if yes, err := plan.p.Confirm("Nothing has been changed yet."); !yes {
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
+		plan.p.Seen = plan.seen
 	}
 	return plan.carryOut(ctx)
 }
 
-// restoreServices fills the plan's stack with the services of the deploy that it restores. tasks are the stack's.
-func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
-	note := func(format string, args ...any) { fmt.Fprintf(plan.p.Err, "note: "+format+"\n", args...) }
-	for _, old := range plan.restores.Services {
-		now, there := plan.have.services[old.Spec.Name]
-		spec := deploy.CloneSpec(old.Spec)
-		switch {
-		case old.Once && !there:
-			continue
-		case old.Once, there && deploy.HasCompleted(&now.Spec, tasksOf(now, tasks)):
-			spec = deploy.CloneSpec(now.Spec)
-			if spec.TaskTemplate.ContainerSpec.Image != old.Spec.TaskTemplate.ContainerSpec.Image {
-				note("service %s stays as it is, because it would run again", spec.Name)
-			}
-		case there && deploy.HasOutgrown(&now.Spec, &old.Spec):
-			spec = deploy.CloneSpec(now.Spec)
-			note("service %s stays as it is, because %s may be unable to read its new volume; to return to the old "+
-				"image and volume, deploy a file that has both", spec.Name, old.Spec.TaskTemplate.ContainerSpec.Image)
-		default:
-			if there {
-				for _, m := range deploy.KeepData(&spec, &now.Spec) {
-					note("service %s keeps its present volumes, so it does not get %s at %s back; to mount that "+
-						"again, deploy a file that does", spec.Name, cmp.Or(m.Source, "a volume"), m.Target)
-				}
-			}
+// restoreServices fills the plan's stack with the services of the leader's plan, and prints what does not return.
+func (plan *stackPlan) restoreServices(earlier api.RollbackPlan) {
+	for _, s := range earlier.Stayed {
+		plan.stay(s.Name, strings.TrimPrefix(s.Why, "it "))
+	}
+
+	for _, spec := range earlier.Specs {
+		present, exists := plan.have.services[spec.Name]
+		if !exists || len(deploy.Diff(plan.have.withNames(present.Spec), spec)) > 0 {
 			plan.defaults.Apply(&spec, stackdefaults.OfSites)
 			for _, name := range plan.keepRotated(&spec) {
-				note("service %s keeps secret %s, which has been rotated", spec.Name, name)
+				plan.stay(spec.Name, "keeps secret "+name+", which has been rotated")
 			}
 		}
 		plan.stack.Services = append(plan.stack.Services, compose.Service{Key: spec.Name, Spec: spec})
 	}
-	for _, s := range plan.have.sortedServices() {
-		if plan.service(s.Spec.Name) != nil || !plan.inLaterDeploy(s.Spec.Name) {
-			continue // no deploy has added it
-		}
-		sharesData := func(o compose.Service) bool { return deploy.SharesData(&o.Spec, &s.Spec) }
-		if deploy.HasCopies(&s.Spec) && !slices.ContainsFunc(plan.stack.Services, sharesData) {
-			note("service %s stays, so that its volumes keep their copies; `meshswarm service rm %[1]s` removes it",
-				s.Spec.Name)
-		} else {
+
+	for _, name := range earlier.Remove {
+		if s, exists := plan.have.services[name]; exists {
 			plan.removed = append(plan.removed, s)
 		}
 	}
+
 	for _, k := range stackContents {
 		for _, c := range *k.listIn(plan.have) {
 			plan.ids[k.Name+" "+c.Spec.Name] = c.ID
@@ -226,12 +212,20 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 	}
 }
 
-// inLaterDeploy reports whether a deploy after the restored one has a service.
-func (plan *stackPlan) inLaterDeploy(service string) bool {
-	isService := func(s state.DeployedService) bool { return s.Spec.Name == service }
-	return slices.ContainsFunc(plan.history, func(d state.Deploy) bool {
-		return d.Number > plan.restores.Number && slices.ContainsFunc(d.Services, isService)
-	})
+// stay prints how a service differs from the deploy that a rollback restores, and records that for the history.
+func (plan *stackPlan) stay(service, predicate string) {
+	fmt.Fprintf(plan.p.Err, "note: service %s %s\n", service, predicate)
+	plan.recordStayed(service, predicate)
+}
+
+func (plan *stackPlan) recordStayed(service, predicate string) {
+	if !plan.hasStayed(service) {
+		plan.stayed = append(plan.stayed, state.StayedService{Name: service, Why: "it " + predicate})
+	}
+}
+
+func (plan *stackPlan) hasStayed(service string) bool {
+	return slices.ContainsFunc(plan.stayed, func(s state.StayedService) bool { return s.Name == service })
 }
 
 func tasksOf(s swarm.Service, tasks []swarm.Task) []swarm.Task {

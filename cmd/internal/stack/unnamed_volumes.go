@@ -3,18 +3,14 @@ package stack
 import (
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -73,92 +69,38 @@ func (plan *stackPlan) renewUnnamed(ctx context.Context, spec, old *swarm.Servic
 	return nil
 }
 
-// checkDropped refuses to replace tasks whose unnamed volumes no later task gets, as after `docker stack deploy`,
-// unless the user has given up their files.
-func (plan *stackPlan) checkDropped(ctx context.Context, s *compose.Service) error {
-	have, exists := plan.have.services[s.Spec.Name]
-	isGivenUp := plan.o.renewUnnamed || s.Spec.Labels[state.LabelKeepUnnamed] == "false"
-	if !exists || isGivenUp || !plan.replacesTasks(s, &have.Spec) {
-		return nil
+// droppedPaths is deploy.DroppedPaths.
+func (plan *stackPlan) droppedPaths(ctx context.Context, have *swarm.ServiceSpec) ([]string, error) {
+	if have.Labels[state.LabelUnnamedGeneration] != "" {
+		return nil, nil // no need to ask
 	}
 
-	paths, err := plan.droppedPaths(ctx, &have.Spec)
-	meant := state.ReplacedVolumes(s.Spec.Labels)
-	paths = slices.DeleteFunc(paths, func(at string) bool { return slices.Contains(meant, at) })
-	if len(paths) == 0 {
-		return err
-	}
-
-	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s. Save "+
-		"what matters with `%s`, and then add the label %s=%s under deploy.labels; nothing was changed", at(s),
-		s.Spec.Name, enumerate(paths), api.SaveCommand(s.Spec.Name, paths[0], plan.o.deployer),
-		state.LabelReplaceVolume, strings.Join(slices.Concat(meant, paths), ","))
-}
-
-// droppedPaths returns where the running tasks of a service have unnamed volumes that no later task gets, apart from
-// caches. A job is meant to start anew.
-func (plan *stackPlan) droppedPaths(ctx context.Context, have *swarm.ServiceSpec) (paths []string, _ error) {
-	keepsThem := have.Labels[state.LabelUnnamedGeneration] != ""
-	isGivenUp := have.Labels[state.LabelKeepUnnamed] == "false" || state.ModeOf(have.Mode).Job()
-	if keepsThem || isGivenUp {
-		return nil, nil
-	}
 	stats, err := plan.stats(ctx)
-	for _, p := range stats.Paths {
-		if p.KindFor(have) == state.DataDropped {
-			paths = append(paths, p.Path)
-		}
-	}
-	slices.Sort(paths)
-	return slices.Compact(paths), err
+	return deploy.DroppedPaths(have, stats.Paths), err
 }
 
-// keptWithData returns the unnamed volumes in which an existing service has files, the first replica's first.
-func (plan *stackPlan) keptWithData(ctx context.Context, s *compose.Service) ([]state.NodePath, error) {
-	have, exists := plan.have.services[s.Spec.Name]
-	if !exists || !state.KeepsUnnamed(have.Spec.Labels) {
-		return nil, nil
-	}
-	stats, err := plan.stats(ctx)
-	kept := slices.DeleteFunc(slices.Clone(stats.Paths), func(p state.NodePath) bool {
-		return p.Unused || !p.KeptFor(&have.Spec)
-	})
-	slices.SortStableFunc(kept, func(a, b state.NodePath) int { return a.Slot - b.Slot })
-	return kept, err
-}
-
-// checkKept refuses a new, empty volume in the place of an unnamed one with files, and names the files that a renewal
-// leaves behind. It skips a service without stackdefaults.ImageVolumes, for which the leader only warns.
-func (plan *stackPlan) checkKept(ctx context.Context, s *compose.Service) error {
-	kept, err := plan.keptWithData(ctx, s)
-	if err != nil || !keepsImageFiles(&s.Spec) {
-		return err
-	}
-	c := s.Spec.TaskTemplate.ContainerSpec
-	for _, p := range kept {
-		if !p.LeftBy(&s.Spec) {
+// warnOfLeftFiles names, in a dry run, the unnamed volumes with files that services would no longer get. In a deploy,
+// the leader does that.
+func (plan *stackPlan) warnOfLeftFiles(ctx context.Context) error {
+	for i := range plan.stack.Services {
+		s := &plan.stack.Services[i]
+		have := plan.have.services[s.Spec.Name].Spec
+		if !plan.o.DryRun || !state.KeepsUnnamed(have.Labels) {
 			continue
 		}
-		if plan.o.DryRun {
-			fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s no longer gets its files in "+
-				"%s, which stay in volume %s", at(s), s.Spec.Name, p.Path, p.Volume)))
+
+		stats, err := plan.stats(ctx)
+		if err != nil {
+			return err
 		}
-		i := slices.IndexFunc(c.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == p.Path })
-		if i < 0 || plan.o.renewUnnamed || !startsEmpty(c, c.Mounts[i]) {
-			continue
-		}
-		name := c.Mounts[i].Source
-		if _, err := plan.node.VolumeInspect(ctx, name); cerrdefs.IsNotFound(err) {
-			return fmt.Errorf("%sservice %s has files in %s, and volume %s would start without them: %s; to start "+
-				"empty, run `meshswarm volume create %[4]s` first", at(s), s.Spec.Name, p.Path, name, p.KeptRemedy())
+		for _, p := range stats.Paths {
+			if p.KeptFor(&have) && p.LeftBy(&s.Spec) {
+				fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s no longer gets its files "+
+					"in %s, which stay in volume %s", at(s), s.Spec.Name, p.Path, p.Volume)))
+			}
 		}
 	}
 	return nil
-}
-
-// startsEmpty reports whether a mount has a volume on a node's own disk that gets no files from the checkout.
-func startsEmpty(c *swarm.ContainerSpec, m mount.Mount) bool {
-	return slices.Contains(state.LocalVolumes(c), m.Source) && !state.IsSeeded(m) && !strings.Contains(m.Source, "{{")
 }
 
 // unnamedPaths returns where a container has unnamed volumes: those of the files, and those that its image declares.

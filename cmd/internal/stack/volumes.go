@@ -8,15 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/docker/docker/api/types/filters"
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/pointer"
-	"github.com/meshswarm/meshswarm/internal/spelling"
-	"github.com/meshswarm/meshswarm/state"
 )
 
 // planVolumes creates missing cluster volumes, and checks that external ones exist. A deploy never removes a volume,
@@ -119,51 +114,4 @@ func jsonOf(v any) string {
 		return s
 	}
 	return ""
-}
-
-// externalVolumes refuses a stack with an external volume that no node has: its tasks would get a new, empty one.
-func (plan *stackPlan) externalVolumes(ctx context.Context) error {
-	var external []string
-	declared := map[string]bool{}
-	for _, s := range plan.stack.Services {
-		local := state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)
-		for _, m := range pointer.Value(s.Spec.TaskTemplate.ContainerSpec).Mounts {
-			switch {
-			case !slices.Contains(local, m.Source) || strings.Contains(m.Source, "{{"):
-			case pointer.Value(m.VolumeOptions).Labels[state.LabelStack] != "":
-				declared[m.Source] = true
-			default:
-				external = append(external, m.Source)
-			}
-		}
-	}
-	external = slices.DeleteFunc(external, func(name string) bool { return declared[name] })
-	if len(external) == 0 {
-		return nil
-	}
-	list, err := api.New(plan.node).Volumes(ctx, filters.Args{})
-	if err != nil {
-		return ctx.Err() // Docker's own managers have no such list
-	}
-	var known []string
-	for _, v := range list.Volumes {
-		if !v.Discarded {
-			known = append(known, v.Name)
-		}
-	}
-	// A stack that was deployed a moment ago may not have created its volumes yet.
-	services, err := plan.node.ServiceList(ctx, swarm.ServiceListOptions{})
-	if err != nil {
-		return err
-	}
-	for _, s := range services {
-		known = append(known, state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)...)
-	}
-	for _, name := range external {
-		if !slices.Contains(known, name) {
-			return fmt.Errorf("volume %s is external, but no node has it%s: create it with `meshswarm volume create "+
-				"--node NODE %[1]s`", name, spelling.DidYouMean("", name, known))
-		}
-	}
-	return nil
 }

@@ -114,7 +114,7 @@ func TestOtherFields(t *testing.T) {
 		{container.ExecOptions{}, `User Privileged Tty ConsoleSize AttachStdin AttachStderr AttachStdout DetachKeys Env
 			WorkingDir Cmd Detach`},
 		{api.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused Record Partial ClosesPorts
-			ShareData`},
+			ShareData Inactive Seen Stayed Commit`},
 		{state.NodeCheck{}, `Paths Tasks Images Volumes Devices`}, // agent/apiserver drops Devices
 		{sitespec.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
 			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate Public`},

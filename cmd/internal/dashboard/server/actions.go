@@ -45,6 +45,7 @@ type action struct {
 	Content   []byte
 	Variables string
 	Prune     bool
+	Seen      string
 }
 
 // commandLines has the command line of each action except deploys. What the page has sent is behind "=" or "--", so it
@@ -117,6 +118,8 @@ type output struct {
 	Error  string `json:",omitempty"`
 	// Stack is the name of a deploy's stack, which the page does not know if it comes from the Compose file.
 	Stack string `json:",omitempty"`
+	// Seen is for the deploy or rollback that follows a plan.
+	Seen string `json:",omitempty"`
 	// Outcome is the ID of the action's row in the table "outcomes".
 	Outcome string `json:",omitempty"`
 }
@@ -174,7 +177,11 @@ func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request
 		d.OnLoaded = func(stack string) { _ = out.send(output{Stack: stack}) }
 		run = func(streams Streams) error { return s.cfg.Commands.Deploy(ctx, manager, d, streams) }
 	}
-	respond(out, a.Content, func(streams Streams) error { return s.withOutcome(&a, out, streams, run) })
+	respond(out, a.Content, func(streams Streams) error {
+		streams.Seen = a.Seen
+		streams.OnChecked = func(seen string) { _ = out.send(output{Seen: seen}) }
+		return s.withOutcome(&a, out, streams, run)
+	})
 }
 
 // withOutcome runs an action's command, and records how it ends unless the action has no title.

@@ -96,7 +96,8 @@ func (s *Server) deploys(ctx context.Context, stack string) answer {
 	var rows bytes.Buffer
 	args := []string{"stack", "history", "--format=json", "--with-reasons", "--", stack}
 	ctx, marks := api.CollectErrors(ctx)
-	if err := s.cfg.Commands.Run(ctx, s.watcher.manager(), args, Streams{http.NoBody, &rows, io.Discard}); err != nil {
+	streams := Streams{In: http.NoBody, Out: &rows, Err: io.Discard}
+	if err := s.cfg.Commands.Run(ctx, s.watcher.manager(), args, streams); err != nil {
 		return answer{failure: marks.Message(err)}
 	}
 	return answer{Value: json.RawMessage("[" + strings.ReplaceAll(strings.TrimSpace(rows.String()), "\n", ",") + "]")}

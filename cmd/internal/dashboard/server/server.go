@@ -39,10 +39,14 @@ type Commands interface {
 	Exec(ctx context.Context, manager *client.Client, t Terminal, streams Streams) error
 }
 
-// Streams are the standard streams of a command.
+// Streams connect a command with the page.
 type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
+	// OnChecked, unless it is nil, gets the state of the stack that a plan is for. The command that carries out this
+	// plan has it as Seen.
+	OnChecked func(seen string)
+	Seen      string
 }
 
 // Config is what a Server needs.

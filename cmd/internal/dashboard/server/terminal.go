@@ -111,7 +111,7 @@ func (s *Server) exec(ctx context.Context, cancel func(), running *sync.WaitGrou
 		}
 		<-command.Done()
 	})
-	return s.cfg.Commands.Exec(command, s.watcher.manager(), t, Streams{in, out, out})
+	return s.cfg.Commands.Exec(command, s.watcher.manager(), t, Streams{In: in, Out: out, Err: out})
 }
 
 // receive passes the page's messages to keys or sizes, until the page disconnects or keys is full. sizes keeps only the

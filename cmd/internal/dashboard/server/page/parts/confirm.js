@@ -79,9 +79,12 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
   }, []);
   // An action with a plan can be confirmed only when that has been shown.
   const [plan, setPlan] = useState();
+  const seen = useRef();
   useEffect(() => {
     if (!texts.plan) return;
-    act({ Do: texts.plan, Target: target, Value: value }).then(setPlan, (e) => setState({ error: e.message }));
+    const heard = (message) => (seen.current ??= message.Seen);
+    act({ Do: texts.plan, Target: target, Value: value }, { heard })
+      .then(setPlan, (e) => setState({ error: e.message }));
   }, []);
   const rotates = name.endsWith('.rotate');
 
@@ -89,7 +92,7 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
     event.preventDefault();
     if (file?.size > maxFile) return setState({ error: t.confirm.tooLarge });
     setState({ busy: true });
-    const given = rotates ? { Content: file ?? value } : { Value: value.trim() };
+    const given = rotates ? { Content: file ?? value } : { Value: value.trim(), Seen: seen.current };
     try {
       await begin({ Do: name, Title: texts.title(of), Target: target, ...given }, { shown: () => dialog.current });
       if (dialog.current) {

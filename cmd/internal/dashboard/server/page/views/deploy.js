@@ -26,24 +26,28 @@ export function Deploy({ id: origin = '' }) {
   const draftOf = (isCopy) => (isCopy ? `copy of ${origin}` : origin);
   const [form, setForm] = useState(drafts.get(draftOf(copy)) ?? { ...blank, ...deployed.get(origin), name: origin });
   // planned is the form that the printed plan belongs to. Any change of the form asks for a new plan.
-  const [{ busy, printed, error, planned, stack: plannedStack }, setResult] = useState({});
+  const [{ busy, printed, error, planned, stack: plannedStack, seen: plannedFor }, setResult] = useState({});
   const result = useRef();
   useEffect(() => void ((planned || error) && result.current.focus()), [planned, error]);
   if (!swarm.may('stack.deploy')) return html`<${Page} title=${t.frame.nowhere} />`;
 
-  // Returns what the command has printed and the name of the stack, or nothing if it has failed.
-  async function run(Do, Title) {
+  // Returns what the command has printed, and the name and state of the stack, or nothing if it has failed.
+  async function run(Do, Title, Seen) {
     let text = '';
     let stack;
+    let seen;
     const action = {
-      Do, Title, Target: form.name.trim(), Content: form.file, Prune: form.prune, Variables: form.variables,
+      Do, Title, Target: form.name.trim(), Content: form.file, Prune: form.prune, Variables: form.variables, Seen,
     };
     setResult({ busy: true });
     try {
       const show = (all) => setResult({ busy: true, printed: (text = all) });
-      const listeners = { printed: show, heard: (m) => (stack ??= m.Stack), shown: () => result.current };
-      await (Title ? begin : act)(action, listeners);
-      return { text, stack };
+      const heard = (message) => {
+        stack ??= message.Stack;
+        seen ??= message.Seen;
+      };
+      await (Title ? begin : act)(action, { printed: show, heard, shown: () => result.current });
+      return { text, stack, seen };
     } catch (e) {
       setResult({ printed: text, error: e.message });
       return undefined;
@@ -53,12 +57,12 @@ export function Deploy({ id: origin = '' }) {
   async function plan(event) {
     event.preventDefault();
     const done = await run('stack.plan');
-    if (done) setResult({ printed: done.text, planned: form, stack: done.stack });
+    if (done) setResult({ printed: done.text, planned: form, stack: done.stack, seen: done.seen });
   }
 
   async function deploy() {
     const stack = plannedStack;
-    if (!(await run('stack.deploy', t.deploy.title(stack)))) return;
+    if (!(await run('stack.deploy', t.deploy.title(stack), plannedFor))) return;
     drafts.delete(draftOf(copy));
     deployed.set(stack, form);
 

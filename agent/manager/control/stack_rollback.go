@@ -1,0 +1,75 @@
+package control
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/api/apierr"
+	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// planRollback answers api.RoutePlanRollback.
+func (r request) planRollback() (any, error) {
+	number, err := strconv.Atoi(r.FormValue(api.ParamNumber))
+	if err != nil {
+		return nil, apierr.Invalid("the parameter %s must be the number of a deploy", api.ParamNumber)
+	}
+	return r.rollbackPlan(r.Context(), r.object, number)
+}
+
+func (b *Backend) rollbackPlan(ctx context.Context, stack string, number int) (api.RollbackPlan, error) {
+	c, whole, err := b.wholeView()
+	if err != nil {
+		return api.RollbackPlan{}, err
+	}
+	v := b.visible(whole)
+
+	history := v.Deploys(stack)
+	i := slices.IndexFunc(history, func(d *state.Deploy) bool { return d.Number == number })
+	if i < 0 {
+		return api.RollbackPlan{}, apierr.Invalid("stack %s has no deploy %d", stack, number)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
+	defer cancel()
+
+	usage := state.NewUsage(v)
+	return deploy.Rollback{
+		Target: history[i], History: history, Swarm: b.stackView(v, stack), OpenRoutes: whole.Cluster().OpenRoutes,
+		Written: func(s *deploy.Service) []string { return writtenTargets(ctx, c, usage, v.Service(s.ID)) },
+	}.Plan(), nil
+}
+
+// writtenTargets returns where a service's tasks may have written data, sorted. Only a volume that started with files
+// can prove the opposite, and its node compares those now.
+func writtenTargets(ctx context.Context, c Cluster, usage *state.Usage, s *state.Service) (targets []string) {
+	isWritten := func(volume string) bool {
+		return slices.ContainsFunc(usage.Named(volume), func(h state.Holding) bool {
+			return h.Volume == nil || mayBeWritten(ctx, c, h.Node, volume)
+		})
+	}
+
+	for _, r := range usage.Replicas(s) {
+		for _, use := range r.Uses() {
+			isReported := len(usage.Named(use.Volume)) > 0
+			switch {
+			case use.ReadOnly, use.Kind == state.DataCache, use.Kind == state.DataDropped:
+			case isReported && !isWritten(use.Volume):
+			case isReported || r.Node != nil:
+				targets = append(targets, use.Target)
+			}
+		}
+
+		for _, p := range r.Kept {
+			if p.Unused && !p.IsCacheFor(nil) && isWritten(p.Volume) {
+				targets = append(targets, p.Path)
+			}
+		}
+	}
+
+	slices.Sort(targets)
+	return slices.Compact(targets)
+}
