@@ -14,4 +14,6 @@
 // test needs root, git and an image:
 //
 //	go run ./integration/internal/images/load -make meshswarm-example/shell:1
+//
+// TestBrokenVersions breaks a Django project in the ways that real ones break, and logs how long its site is down.
 package chaos

@@ -20,6 +20,10 @@ var (
 	optionalFiles = []string{"web/src/lib/extra", "api/src/extra", "conf/sites/extra"}
 	// pages are the tracked files of the writable path.
 	pages = []string{"html/index.html", "html/docs/guide.html"}
+	// overlays name the second Compose files. The first is found by default.
+	overlays = []string{"override", "prod", "test"}
+	// exitCodes both fail a service that has yet to become healthy.
+	exitCodes = []string{"0", "1"}
 )
 
 // projectOperations has as many entries as the six rounds of a short run take.
@@ -42,6 +46,12 @@ var projectOperations = []operation{
 	{"fix the code during an outage", (*oracle).fixDuringOutage},
 	{"name a new tag during an outage", (*oracle).retagDuringOutage},
 	{"break web", (*oracle).breakWeb},
+	{"break the pulled image of site", (*oracle).breakSite},
+	{"name other Compose files, once", (*oracle).nameOtherFiles},
+	{"deploy a branch to another stack", (*oracle).deployStaging},
+	{"update api by hand", (*oracle).updateByHand},
+	{"break web by hand", (*oracle).breakByHand},
+	{"deploy, upload, and roll back", (*oracle).rollBack},
 }
 
 func pick[T any](o *oracle, from []T) T { return from[o.random.IntN(len(from))] }
@@ -179,15 +189,91 @@ func (o *oracle) retagDuringOutage() {
 
 // breakWeb changes each kind of input in a deploy that is undone, and then deploys the correction.
 func (o *oracle) breakWeb() {
-	if len(o.obstacles()) > 0 {
-		o.deploy()
-	}
+	o.clearObstacles()
 
 	isWritten := func(page string) bool { return o.written[page] != "" }
 	o.edit(slices.DeleteFunc(slices.Clone(pages), isWritten)...)
 	o.edit("web/src/main", "api/src/main", "conf/main", "settings", "token")
 	o.pushCache()
 
-	o.deployCrashing(pick(o, []string{"0", "1"}))
+	o.deployCrashing(pick(o, exitCodes))
 	o.deploy()
+}
+
+func (o *oracle) clearObstacles() {
+	if len(o.obstacles()) > 0 {
+		o.deploy()
+	}
+}
+
+// breakSite gives the service with the uploads a pulled image that crashes before it writes anything.
+func (o *oracle) breakSite() {
+	o.deploy()
+
+	o.siteTag = "broken"
+	o.deployCrashing("")
+	o.siteTag = "1"
+}
+
+// nameOtherFiles deploys with -c. The later deploys name no files.
+func (o *oracle) nameOtherFiles() {
+	o.clearObstacles()
+
+	o.overlay = pick(o, slices.DeleteFunc(slices.Clone(overlays), func(name string) bool { return name == o.overlay }))
+	o.deploy("-c", "compose.yaml", "-c", "compose."+o.overlay+".yaml")
+}
+
+// deployStaging builds other code under the tag of api. Not even a deploy that builds nothing may take it.
+func (o *oracle) deployStaging() {
+	const code = "api/src/main"
+	o.deploy()
+
+	own, branch := o.project.files[code], o.newValue("branch")
+	o.project.commit(code, branch)
+	o.must("deploy", "staging", "api")
+	if got := o.sightOf("staging_api")["/app/src/main"]; got != branch {
+		o.t.Fatalf("staging runs the code %q, want its branch, %q", got, branch)
+	}
+
+	o.project.commit(code, own)
+	o.deploy("--no-build")
+}
+
+// updateByHand makes a change that an undo restores, and that the next deploy replaces.
+func (o *oracle) updateByHand() {
+	value := o.newValue("hand")
+	o.must("service", "update", "--env-add", "APP_HAND="+value, "shop_api")
+
+	o.sights["api"]["APP_HAND"] = value
+	o.checkTasks("after an update by hand")
+}
+
+// breakByHand makes a change that would fail a deploy, and takes it back.
+func (o *oracle) breakByHand() {
+	before := o.specs()
+	if _, succeeded := o.run("service", "update", "--env-add", "APP_EXIT="+pick(o, exitCodes), "shop_web"); succeeded {
+		o.t.Fatal("the update has exited with 0, although web ends before it is healthy")
+	}
+
+	o.must("service", "rollback", "shop_web")
+	o.checkTasks("after a service's rollback")
+	o.checkSpecs("after a service's rollback", before)
+}
+
+// rollBack takes back a deploy of other code, files and variables. An upload since then has to stay.
+func (o *oracle) rollBack() {
+	o.deploy()
+	specs, sights, overlay := o.specs(), o.sights, o.overlay
+
+	o.edit("web/src/main", "api/src/main", "conf/main", "settings")
+	o.editVariables()
+	o.pushCache()
+	o.nameOtherFiles()
+	o.writeThroughTask(fmt.Sprintf("html/uploads/%d.png", o.serial))
+
+	o.must("stack", "rollback", "shop")
+	sights["site"] = o.sights["site"]
+	o.sights, o.overlay = sights, overlay
+	o.checkTasks("after a rollback")
+	o.checkSpecs("after a rollback", specs)
 }

@@ -16,6 +16,9 @@ type sight map[string]string
 type inputs struct {
 	// mode, policy and tag are in the Compose file: a variable of web, the pull policy of api, and the tag of cache.
 	mode, policy, tag string
+	siteTag           string
+	// overlay is the one of overlays that the stack is deployed with.
+	overlay string
 	// password is in .env, if the checkout has that.
 	password string
 	// releases has the content of each tag of cache in the registry.
@@ -72,6 +75,7 @@ func (o *oracle) recordDeploy() {
 	web.add(o.project.below("conf"), "")
 
 	api := sight{releasePath: baseRelease, "APP_LEVEL": strings.TrimPrefix(files["api.env"], "APP_LEVEL=")}
+	api["APP_OVERLAY"] = o.overlay
 	api.add(o.project.below("api/src"), "api/")
 
 	site := sight{releasePath: baseRelease}

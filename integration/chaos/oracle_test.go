@@ -1,19 +1,12 @@
 package chaos
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
-	"github.com/docker/docker/client"
-
-	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/testing/skiptest"
 	"github.com/meshswarm/meshswarm/state"
 )
@@ -49,7 +42,8 @@ services:
     configs: [{source: settings, target: /app/settings}]
   site:
     <<: *app
-    image: %[1]s/acme/base:1
+    image: %[1]s/acme/base:%[6]s
+    command: [sh, -c, 'grep -q broken /app/release && exit 1; exec sleep 50000']
     volumes: [./html:/app/html]
     # Without a check, a server with a volume gets 90 s to warm up, which delays the undo.
     healthcheck: {test: "true", interval: 200ms, timeout: 1m}
@@ -59,13 +53,9 @@ configs: {settings: {file: settings}}
 
 // oracle is a user who deploys a project from a laptop, and knows from the manual what the tasks then have to see.
 type oracle struct {
-	*lab.Lab
-	t        *testing.T
+	*laptop
 	random   *rand.Rand
-	node     *client.Client
-	access   string
 	registry *registry
-	project  *checkout
 	inputs
 	deployed
 
@@ -74,9 +64,9 @@ type oracle struct {
 	serial int
 }
 
-// TestDeployOracle changes a project in rounds of three random operations, and deploys it without flags. After exit
+// TestDeployOracle changes a project in rounds of four random operations, and deploys it without flags. After exit
 // code 0, every task has to see the project. A deploy has to be refused if, and only if, a change cannot arrive or
-// would do harm, and then nothing may have changed. After an undone deploy, the tasks have to see what they saw before.
+// would do harm, and then nothing may have changed. After an undo or a rollback, specs and tasks have to be as before.
 func TestDeployOracle(t *testing.T) {
 	skiptest.NotInCI(t)
 	o := newOracle(t)
@@ -85,7 +75,7 @@ func TestDeployOracle(t *testing.T) {
 	// No operation is repeated before all have had their turn.
 	var deck []operation
 	for round := range *operations {
-		for range 3 {
+		for range 4 {
 			if len(deck) == 0 {
 				deck = slices.Clone(projectOperations)
 				o.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
@@ -100,22 +90,22 @@ func TestDeployOracle(t *testing.T) {
 
 func newOracle(t *testing.T) *oracle {
 	o := &oracle{
-		t:        t,
+		laptop:   newLaptop(t),
 		random:   rand.New(rand.NewPCG(*seed, 0)),
-		access:   filepath.Join(t.TempDir(), "ada.access"),
 		registry: newRegistry(t),
-		project:  newCheckout(t),
-		mode:     "first", policy: "missing", tag: "1", releases: map[string]string{},
-		written: map[string]string{},
-		values:  map[string][]string{},
+		mode:     "first", policy: "missing", tag: "1", siteTag: "1", overlay: "override",
+		releases: map[string]string{},
+		written:  map[string]string{},
+		values:   map[string][]string{},
 	}
-	o.Lab = lab.NewOn(t, "", 2, 1)
-	o.node = lab.Connect(t, o.Socket(1))
-	o.On(t, 1, "access", "add", "--role", "admin", "--output", o.access, "ada")
 
 	o.registry.push("acme/base", "1", baseRelease)
+	o.registry.push("acme/base", "broken", "broken")
 	o.pushCache()
 
+	for _, overlay := range overlays {
+		o.project.commit("compose."+overlay+".yaml", "services: {api: {environment: {APP_OVERLAY: "+overlay+"}}}")
+	}
 	for _, dir := range []string{"web", "api"} {
 		o.project.commit(dir+"/Dockerfile", "FROM "+o.registry.addr+"/acme/base:1\nCOPY src /app/src\n")
 	}
@@ -132,34 +122,22 @@ func newOracle(t *testing.T) *oracle {
 }
 
 func (o *oracle) writeComposeFile(exit string) {
-	file := fmt.Sprintf(oracleFile, o.registry.addr, o.mode, exit, o.policy, o.tag)
+	file := fmt.Sprintf(oracleFile, o.registry.addr, o.mode, exit, o.policy, o.tag, o.siteTag)
 	if file != o.project.files["compose.yaml"] {
 		o.project.commit("compose.yaml", file)
 	}
 }
 
-// run runs a command in the checkout, and reports whether it has exited with 0.
-func (o *oracle) run(args ...string) (output string, succeeded bool) {
-	ctx, cancel := context.WithTimeout(o.t.Context(), 10*time.Minute)
-	defer cancel()
-
-	cmd := o.project.command(ctx, append([]string{o.Binary, "-H", o.access}, args...)...)
-	began := time.Now()
-	out, err := cmd.CombinedOutput()
-	o.t.Logf("%s: %v after %.1f s\n%s", strings.Join(args, " "), cmd.ProcessState, time.Since(began).Seconds(), out)
-	check(o.t, ctx.Err())
-	return string(out), err == nil
-}
-
-func (o *oracle) must(args ...string) {
-	o.t.Helper()
-	if _, succeeded := o.run(args...); !succeeded {
-		o.t.Fatalf("`%s` has failed, although nothing stands in its way", strings.Join(args, " "))
+// deployLine returns the arguments of a deploy.
+func (o *oracle) deployLine(flags ...string) []string {
+	if o.removesLeftovers {
+		flags = append(flags, "--remove-leftovers")
 	}
+	return slices.Concat([]string{"deploy"}, flags, []string{"shop"})
 }
 
 // deploy deploys the project, and follows the advice of each refusal. It ends the registry's outage.
-func (o *oracle) deploy() {
+func (o *oracle) deploy(flags ...string) {
 	for len(o.obstacles()) > 0 {
 		o.deployRefused()
 	}
@@ -167,11 +145,7 @@ func (o *oracle) deploy() {
 	o.writeComposeFile("")
 	before := o.taskIDs()
 	seenBefore := o.sights
-	if o.removesLeftovers {
-		o.must("deploy", "--remove-leftovers", "shop")
-	} else {
-		o.must("deploy", "shop")
-	}
+	o.must(o.deployLine(flags...)...)
 
 	o.recordDeploy()
 	o.checkTasks("after exit code 0")
@@ -186,11 +160,12 @@ func (o *oracle) deploy() {
 	o.registry.setOutage(noOutage)
 }
 
-// deployCrashing deploys the project's changes together with one that makes web exit with a code.
+// deployCrashing deploys changes with which a service ends before it is healthy. web exits with code, if set.
 func (o *oracle) deployCrashing(code string) {
 	o.writeComposeFile(code)
-	if _, succeeded := o.run("deploy", "shop"); succeeded {
-		o.t.Fatalf("the deploy has exited with 0, although web exits with %s before it is healthy", code)
+	before := o.specs()
+	if _, succeeded := o.run(o.deployLine()...); succeeded {
+		o.t.Fatal("the deploy has exited with 0, although a service ends before it is healthy")
 	}
 
 	history := o.history()
@@ -198,6 +173,9 @@ func (o *oracle) deployCrashing(code string) {
 		o.t.Fatalf("the outcome of the last deploy, %d, is %q, want a failure", last.Number, last.Outcome)
 	}
 	o.checkTasks("after an undone deploy")
+
+	delete(before, "shop_site") // its files have a history
+	o.checkSpecs("after an undone deploy", before)
 }
 
 // deployRefused checks that a deploy is refused, and removes the obstacles that it names.
@@ -205,7 +183,7 @@ func (o *oracle) deployRefused() {
 	o.writeComposeFile("")
 	obstacles := o.obstacles()
 	before := o.objects()
-	out, succeeded := o.run("deploy", "shop")
+	out, succeeded := o.run(o.deployLine()...)
 	if succeeded {
 		o.t.Fatalf("the deploy has exited with 0, although %s", obstacles[0].cause)
 	}

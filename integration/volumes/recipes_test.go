@@ -146,6 +146,12 @@ func (r *recipes) upgrade(t *testing.T) {
 	if after := version(); (after > before) != *newestPostgres {
 		t.Errorf("the version was %s, and is %s", before, after)
 	}
+
+	if out := r.RunCommands(t, 1, "meshswarm stack rollback shop 1 2>&1"); !strings.Contains(out, "shop_db stays") {
+		t.Errorf("the rollback does not say that the database stays:\n%s", out)
+	}
+	r.wantOrders(t, "shop", "1tea 2milk 3jam")
+
 	if *newestPostgres || !skiptest.Once() { // the way back that the text describes
 		r.RunCommands(t, 1, "mv compose.yaml new.yaml")
 		r.deploy(t, "--wait shop", r.project)

@@ -78,8 +78,9 @@ func (m *model) deploy(version int) {
 	image := func(broken ...string) string {
 		return fmt.Sprintf("app:%s-%d", m.pick(append(broken, "ok", "ok", "ok", "ok", "ok", "ok")...), version)
 	}
-	services := fmt.Sprintf("db=pg:%s volume=data; web=%s site=a.test:80 after=db hook=%s; worker=%s",
-		m.pick("1", "1", "2"), image("error", "missing"), m.pick("1,0", "6,0", "6,0", "3,1"), image("crash"))
+	services := fmt.Sprintf("db=pg:%s volume=data; web=%s site=a.test:80 after=db hook=%s; worker=%s %s",
+		m.pick("1", "1", "2"), image("error", "missing"), m.pick("1,0", "6,0", "6,0", "3,1"), image("crash"),
+		m.pick("", "volume=uploads", "volume=uploads built"))
 	if m.rand.IntN(3) == 0 {
 		services += "; extra=" + image("crash")
 	}
@@ -91,13 +92,26 @@ func (m *model) deploy(version int) {
 func (m *model) rollBack() {
 	good := slices.DeleteFunc(m.history(), func(d *state.Deploy) bool { return !deploy.Worked(d) })
 	d := good[m.rand.IntN(len(good))]
-	r := api.DeployRequest{Restores: d.Number, Safe: true, Prune: true, Services: d.Services[:len(d.Run.Listed)]}
-	for _, s := range r.Services {
-		r.Listed = append(r.Listed, state.ListedService{Name: s.Spec.Name})
+	plan, err := m.backend.rollbackPlan(m.t.Context(), testStack, d.Number)
+	m.must(err)
+
+	r := api.DeployRequest{Restores: d.Number, Safe: true, Prune: true, Stayed: plan.Stayed}
+	for _, spec := range plan.Specs {
+		r.Listed = append(r.Listed, state.ListedService{Name: spec.Name})
+		r.Services = append(r.Services, state.DeployedService{Spec: spec})
 	}
 	m.t.Log("roll back to ", d.Number)
-	_, err := m.backend.submit(testStack, ada, r)
+	_, err = m.backend.submit(testStack, ada, r)
 	m.must(err)
+
+	for _, earlier := range d.Services[:len(d.Run.Listed)] {
+		name := earlier.Spec.Name
+		isNamed := slices.ContainsFunc(plan.Stayed, func(s state.StayedService) bool { return s.Name == name })
+		i := slices.IndexFunc(plan.Specs, func(s swarm.ServiceSpec) bool { return s.Name == name })
+		if !isNamed && (i < 0 || deploy.Diff(earlier.Spec, plan.Specs[i]) != nil) {
+			m.t.Errorf("service %s does not return to deploy %d, and the plan does not say so", name, d.Number)
+		}
+	}
 }
 
 func (m *model) edit(version int) {

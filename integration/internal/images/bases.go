@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"slices"
 	"strings"
 )
 
@@ -61,5 +62,18 @@ func makeLanguages(ctx context.Context, b *Builder, tarPath string) error {
 			"/usr/lib/python3.*", "/usr/share/zoneinfo/Etc", "/usr/lib/*/tcc/libtcc1.a", "/usr/lib/*/crt[1in].o",
 			"/usr/lib/*/libc.so", "/usr/lib/*/libc_nonshared.a", "/lib/*/ld-linux*",
 		},
+	}))
+}
+
+// makeDjango makes an image with Django, gunicorn, and PostgreSQL with its driver.
+func makeDjango(ctx context.Context, b *Builder, tarPath string) error {
+	return b.makeDebian(ctx, "django", tarPath, base(debian{
+		packages: []string{"python3-django", "python3-gunicorn", "python3-psycopg2", "libjs-jquery", "postgresql"},
+		programs: slices.Concat(postgresPrograms, []string{
+			"/usr/bin/python3", "/usr/lib/python3.*/lib-dynload/*.so", "/usr/lib/python3/dist-packages/psycopg2/*.so",
+		}),
+		keep: slices.Concat(postgresFiles, []string{
+			"/usr/lib/python3.*", "/usr/lib/python3/dist-packages", "/usr/share/zoneinfo/*.*",
+		}),
 	}))
 }

@@ -53,6 +53,8 @@ const (
 	NameServers = "meshswarm-example/nameservers:1"
 	// Wiki has MediaWiki (`sh /mediawiki`) and MariaDB (`sh /mariadb`), for a benchmark. It is made only by name.
 	Wiki = "meshswarm-example/wiki:1"
+	// Django has Django with gunicorn, and PostgreSQL. It is made only by name.
+	Django = "meshswarm-example/django:1"
 	// Shell, Apt and Languages are the base images of integration/builds. They are made only by name.
 	Shell     = "meshswarm-example/shell:1"
 	Apt       = "meshswarm-example/apt:1"
@@ -104,6 +106,7 @@ var recipes = []recipe{
 	{name: Mail, file: "mail.tar", make: makeMail, rare: true, changes: baseChanges},
 	{name: NameServers, file: "nameservers.tar", make: makeNameServers, rare: true, changes: baseChanges},
 	{name: Wiki, file: "wiki.tar", make: makeWiki, rare: true, changes: baseChanges},
+	{name: Django, file: "django.tar", make: makeDjango, rare: true, changes: baseChanges},
 	{name: Shell, file: "shell.tar", make: makeShell, rare: true, changes: baseChanges},
 	{name: Apt, file: "apt.tar", make: makeApt, rare: true, changes: baseChanges},
 	{name: Languages, file: "languages.tar", make: makeLanguages, rare: true, changes: baseChanges},

@@ -50,7 +50,8 @@ var Preparations = map[Need]Preparation{
 		Undo:  `scripts/engine.sh stop "$ENGINE_DIR"`,
 	},
 	ServerImages: {
-		After: []Need{Images}, Do: load + " -make meshswarm-example/{prometheus,rabbitmq,servers,nameservers}:1",
+		After: []Need{Images},
+		Do:    load + " -make meshswarm-example/{prometheus,rabbitmq,servers,nameservers,django}:1",
 	},
 	NewestPostgres: {
 		After: []Need{Images}, Do: load + " meshswarm-example/postgres-newest:1", Program: "micromamba",

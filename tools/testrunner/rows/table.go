@@ -68,7 +68,7 @@ var Table = []Row{
 		Tests: Tests{Packages: labs("volumes replication power")}},
 	{Name: "docker-releases", Setting: onDocker,
 		Tests: Tests{Packages: labs("released upgrade compat manual"), AtOnce: 4}},
-	{Name: "docker-faults", Setting: onDocker,
+	{Name: "docker-faults", Setting: onDocker, Needs: []Need{ServerImages},
 		Tests: Tests{Packages: labs("chaos recovery faults managers nodes"), AtOnce: 4}},
 	{Name: "docker-network", Setting: onDocker, Needs: []Need{ServerImages}, Tests: Tests{AtOnce: 4,
 		Packages: labs("firewalls traffic network guards certificates conformance attacks")}},
