@@ -87,21 +87,24 @@ func (p *Planner) checkNotSplit(s *state.VolumeSet, to *state.Node) error {
 	return nil
 }
 
-// withSiblingsFirst orders nodes so that those which also suit the constraints of a set's siblings come first.
+// withSiblingsFirst orders nodes so that those which can also take a set's siblings come first.
 func (p *Planner) withSiblingsFirst(s *state.VolumeSet, nodes []*state.Node) []*state.Node {
-	var services []*state.Service
-	for _, o := range p.siblings(s, anySet) {
-		services = append(services, p.services(o)...)
-	}
+	siblings := p.siblings(s, anySet)
 
 	var suited, others []*state.Node
 	for _, n := range nodes {
-		excludesIt := func(service *state.Service) bool { return !p.allows(n, service) }
-		if slices.ContainsFunc(services, excludesIt) {
+		if slices.ContainsFunc(siblings, func(o *state.VolumeSet) bool { return !p.canTake(n, o) }) {
 			others = append(others, n)
 		} else {
 			suited = append(suited, n)
 		}
 	}
 	return append(suited, others...)
+}
+
+func (p *Planner) canTake(n *state.Node, s *state.VolumeSet) bool {
+	if s.InPlace && s.Holder != n.ID {
+		return p.cannotRestore(s, n).Empty()
+	}
+	return !slices.ContainsFunc(p.services(s), func(service *state.Service) bool { return !p.allows(n, service) })
 }
