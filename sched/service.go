@@ -162,6 +162,9 @@ func (s *serviceInfo) awaitsProbes(old, t *state.Task) bool {
 	if s == nil || !s.updating || s.service == nil {
 		return false
 	}
+	if old.Reasons != t.Reasons && s.isUpButUseless(t) {
+		return true
+	}
 	return state.Probes(s.service.Spec.Labels) && !slices.Equal(old.Status.PortStatus.Ports, t.Status.PortStatus.Ports)
 }
 

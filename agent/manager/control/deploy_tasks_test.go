@@ -61,7 +61,9 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 	case st.State == swarm.TaskStateStarting && behaviour == "aborts":
 		end(0, 1)
 	case st.State == swarm.TaskStateStarting && behaviour == "elsewhere":
-		st.Message = otherPort.String()
+		if time.Since(t.AppliedAt) > 3*time.Second { // an application needs a moment to listen
+			st.Message = otherPort.String()
+		}
 	case st.State == swarm.TaskStateStarting && behaviour == "deaf" && t.Readiness != nil:
 		st.Message = "does not listen on port 80, nor on any other"
 	case st.State == swarm.TaskStateStarting && probeFailure(v, t, behaviour) != "":
