@@ -42,7 +42,9 @@ func TestBrokenVersions(t *testing.T) {
 	o.must("deploy", "shop")
 
 	o.replace("compose.yaml", "volumes: []", "volumes: [./media:/app/media]")
-	o.must("deploy", "shop")
+	if out := o.must("deploy", "shop"); strings.Contains(out, "different nodes") {
+		t.Error("the deploy says that web and worker do not share the new ./media")
+	}
 	o.wantPage("/upload/tea", "saved")
 
 	if out := o.must("stack", "rollback", "shop"); !strings.Contains(out, "shop_web keeps ./media") {

@@ -46,7 +46,7 @@ func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
 				"nodes they do not see each other's files; give them a constraint that only one node meets",
 				enumerate(append(v.Together, v.Apart...)), v.Name)
 		}
-		apart, err := plan.runApart(ctx, v.Together)
+		apart, err := plan.runApart(ctx, v.Name, v.Together)
 		switch {
 		case err != nil:
 			return err
@@ -94,10 +94,11 @@ func (plan *stackPlan) hasDataApart(ctx context.Context, spec *swarm.ServiceSpec
 	return len(nodes) > 1, err
 }
 
-// runApart reports whether tasks of the services run on more than one node now. Each then keeps the data that it has.
-func (plan *stackPlan) runApart(ctx context.Context, services []string) (bool, error) {
+// runApart reports whether tasks of the services have a volume on more than one node now. Each then keeps its data.
+func (plan *stackPlan) runApart(ctx context.Context, volume string, services []string) (bool, error) {
 	existing := slices.DeleteFunc(slices.Clone(services), func(name string) bool {
-		return plan.have.services[name].ID == ""
+		c := plan.have.services[name].Spec.TaskTemplate.ContainerSpec
+		return c == nil || !slices.Contains(state.LocalVolumes(c), volume)
 	})
 	if len(existing) < 2 {
 		return false, nil
