@@ -64,6 +64,8 @@ type ListedService struct {
 	Built bool `json:"Built,omitempty"`
 	// Code has the targets at which it mounts the whole project, or a build's context.
 	Code []string `json:"Code,omitempty"`
+	// OwnVolumes has the VOLUMEs of the project's Dockerfile, as opposed to those of its base.
+	OwnVolumes []string `json:"OwnVolumes,omitempty"`
 	// Login is as secret as Service.RegistryAuth. It is deleted when the deploy ends.
 	Login string `json:"Login,omitempty"`
 }

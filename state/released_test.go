@@ -19,8 +19,9 @@ var unreleased = map[string]string{
 	"deploy Record.Inputs": "agent/manager/control drops it without feature.StackInputs",
 	"deploy Record.Paths":  "agent/manager/control drops it without feature.CheckoutFiles",
 
-	"deploy Level":           "agent/manager/control sets it with feature.WaysBack",
-	"deploy Run.Listed.Code": "agent/manager/control drops it without feature.WaysBack",
+	"deploy Level":                 "agent/manager/control sets it with feature.WaysBack",
+	"deploy Run.Listed.OwnVolumes": "agent/manager/control drops it without feature.WaysBack",
+	"deploy Run.Listed.Code":       "agent/manager/control drops it without feature.WaysBack",
 
 	"cluster Backups.Upgraded":  "agent/manager sets it together with feature.AllPaths",
 	"node MachinePaths.Counted": "agent/node/facts reports it with feature.AllPaths",

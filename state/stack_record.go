@@ -19,7 +19,7 @@ type StackRecord struct {
 // StackInputs says where a deploy's settings came from. Paths have slashes, and are relative to the project's directory
 // unless the user has named an absolute one outside it.
 type StackInputs struct {
-	// Dir is the project's directory, if it was below the working directory.
+	// Dir leads from the working directory to the project's, if they differ.
 	Dir string `json:"Dir,omitempty"`
 	// Files are the Compose files and EnvFiles the env files that were named. Those found by default are not listed.
 	Files    []string `json:"Files,omitempty"`

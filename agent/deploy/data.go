@@ -33,7 +33,7 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 		return "its volumes would lose their copies"
 	case !c.Created && runsOnce:
 		return "its earlier version would run again"
-	case r.mayHaveConverted(c, s, pointer.Value(listed).Built):
+	case r.mayHaveConverted(c, s, pointer.Value(listed)):
 		return "its new image has started on a volume, and may have converted the data" + r.wayUp(s)
 	}
 	return ""
@@ -56,20 +56,22 @@ func (s *Service) startedWithNewImage(c state.ServiceChange) []Task {
 
 // mayHaveConverted reports whether somebody else's program may have written to a service's data since a change.
 // Whatever the nodes cannot show counts as written.
-func (r *run) mayHaveConverted(c state.ServiceChange, s *Service, isBuilt bool) bool {
+func (r *run) mayHaveConverted(c state.ServiceChange, s *Service, listed state.ListedService) bool {
 	tasks, targets := s.startedWithNewImage(c), s.dataTargets()
 	if len(tasks) == 0 || len(targets) == 0 {
 		return false
 	}
-	if isBuilt {
-		targets = r.foreignTargets(tasks[len(tasks)-1], targets)
+	if listed.Built {
+		targets = r.foreignTargets(tasks[len(tasks)-1], targets, listed.OwnVolumes)
 	}
 	if len(targets) == 0 {
 		return false
 	}
 
 	// Redis, for one, saves its files when it stops.
-	if dbimage.IsServer(s.Spec.TaskTemplate.ContainerSpec.Image) && slices.ContainsFunc(tasks, Task.runs) {
+	isDatabase := dbimage.IsServer(s.Spec.TaskTemplate.ContainerSpec.Image) ||
+		slices.ContainsFunc(targets, dbimage.IsDataDir)
+	if isDatabase && slices.ContainsFunc(tasks, Task.runs) {
 		return true
 	}
 
@@ -91,12 +93,14 @@ func (r *run) mayHaveConverted(c state.ServiceChange, s *Service, isBuilt bool) 
 	return false
 }
 
-// foreignTargets returns those targets of a built image's task where a program of its base has its files.
-func (r *run) foreignTargets(t Task, targets []string) []string {
+// foreignTargets returns those targets of a built image's task where a program of its base has its files. own are
+// the VOLUMEs that the project has declared.
+func (r *run) foreignTargets(t Task, targets, own []string) []string {
 	declared, err := r.sw.Nodes.DeclaredVolumes(t)
 	if err != nil {
 		return targets
 	}
+	declared = slices.DeleteFunc(declared, func(at string) bool { return slices.Contains(own, at) })
 
 	return slices.DeleteFunc(targets, func(target string) bool {
 		isAtVolume := slices.ContainsFunc(declared, func(at string) bool { return state.Overlap(at, target) })

@@ -25,6 +25,8 @@ type Proposal struct {
 	Missing, Removed, Inactive []string
 	// ShareData is set if the user has confirmed a second writer, and ForDeployer if the user is limited to stacks.
 	ShareData, ForDeployer bool
+	// TakesBackUpdate is set for `service rollback`. It may drop unnamed volumes, which are no older than the update.
+	TakesBackUpdate bool
 	// Volumes returns the names of the volumes that the nodes' engines have. It is called only if they matter.
 	Volumes func() []string
 }

@@ -76,7 +76,7 @@ func declinesUnnamed(spec *swarm.ServiceSpec) bool {
 
 // checkDropped refuses to replace tasks with DroppedPaths, unless the user has given up their files.
 func (g gate) checkDropped(next, present *swarm.ServiceSpec) error {
-	if renews(next, present) || declinesUnnamed(next) {
+	if renews(next, present) || declinesUnnamed(next) || g.TakesBackUpdate {
 		return nil
 	}
 

@@ -18,12 +18,12 @@ import (
 // result, as the predicates of sentences about the service.
 
 // keepProtections gives an earlier spec the protections that the present one has gained.
-func keepProtections(spec, present *swarm.ServiceSpec) (reasons []string) {
+func (sw *Swarm) keepProtections(spec, present *swarm.ServiceSpec) (reasons []string) {
 	for _, p := range []struct {
 		noun string
 		keep func(spec, present *swarm.ServiceSpec)
 	}{
-		{"replication", keepReplication},
+		{"replication", sw.keepReplication},
 		{"backup settings", keepBackups},
 		{"bound addresses", keepAddresses},
 	} {
@@ -44,14 +44,45 @@ func keepLabels(spec, present *swarm.ServiceSpec, selects func(*label.Row) bool)
 	maps.Copy(spec.Labels, state.Labels.Pick(present.Labels, selects))
 }
 
-// keepReplication prefers the present settings, because a shorter retention would delete snapshots.
-func keepReplication(spec, present *swarm.ServiceSpec) {
-	if HasCopies(present) || !HasCopies(spec) {
-		keepLabels(spec, present, func(r *label.Row) bool { return r.Protection == label.Replication })
-	}
-	if HasCopies(spec) {
+// keepReplication gives the earlier spec the settings of both, and the larger number of copies. Where they differ
+// otherwise, the present ones win, because a shorter retention would delete snapshots. Settings that the earlier spec
+// cannot have, as without a volume, are left out.
+func (sw *Swarm) keepReplication(spec, present *swarm.ServiceSpec) {
+	isReplication := func(r *label.Row) bool { return r.Protection == label.Replication }
+	was, is := state.Labels.Pick(spec.Labels, isReplication), state.Labels.Pick(present.Labels, isReplication)
+	if HasCopies(spec) && !HasCopies(present) {
 		delete(spec.Labels, state.LabelVolumeWait) // the two exclude each other
+		return
 	}
+	if len(is) == 0 {
+		return
+	}
+
+	both := map[string]string{}
+	maps.Copy(both, was)
+	maps.Copy(both, is)
+	if copiesOf(spec) > copiesOf(present) {
+		both[state.LabelVolumeCopies] = was[state.LabelVolumeCopies]
+	}
+
+	for _, settings := range []map[string]string{both, is} {
+		next := *spec
+		next.Labels = maps.Clone(spec.Labels)
+		keepLabels(&next, &swarm.ServiceSpec{Labels: settings}, isReplication)
+		if HasCopies(&next) {
+			delete(next.Labels, state.LabelVolumeWait)
+		}
+
+		if sw.CheckCopies(&next) == nil {
+			spec.Labels = next.Labels
+			return
+		}
+	}
+}
+
+func copiesOf(spec *swarm.ServiceSpec) int {
+	policy, _ := state.ParseCopyPolicy(spec.Labels)
+	return policy.Copies
 }
 
 // keepBackups includes what either spec includes, and exempts only what both exempt.

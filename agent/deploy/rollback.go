@@ -37,15 +37,21 @@ func (r Rollback) Plan() (plan api.RollbackPlan) {
 		}
 	}
 
+	var successors []string
 	for _, earlier := range r.Target.Services {
-		s := r.Swarm.Services[earlier.Spec.Name]
-		switch {
-		case s != nil:
+		if s := r.Swarm.Services[earlier.Spec.Name]; s != nil {
 			spec, reasons := r.restore(earlier, s)
 			plan.Specs = append(plan.Specs, spec)
 			note(spec.Name, reasons...)
+			continue
+		}
+
+		switch successor := r.successorOf(&earlier.Spec); {
 		case earlier.Once:
 			note(earlier.Spec.Name, "stays removed, because it would run again")
+		case successor != "":
+			note(earlier.Spec.Name, "stays removed, because service "+successor+" has its newer data")
+			successors = append(successors, successor)
 		default:
 			plan.Specs = append(plan.Specs, CloneSpec(earlier.Spec))
 		}
@@ -58,6 +64,8 @@ func (r Rollback) Plan() (plan api.RollbackPlan) {
 
 		switch {
 		case slices.ContainsFunc(plan.Specs, isRestored) || !r.isInLaterDeploy(name):
+		case slices.Contains(successors, name):
+			note(name, "stays, because the earlier image may be unable to read its volume")
 		case HasCopies(&s.Spec) && !slices.ContainsFunc(plan.Specs, sharesData):
 			note(name, "stays, so that its volumes keep their copies; `meshswarm service rm "+name+"` removes it")
 		default:
@@ -88,7 +96,7 @@ func (r Rollback) restore(earlier state.DeployedService, s *Service) (_ swarm.Se
 			"unable to read its new volume; to return to the old image and volume, deploy a file that has both"}
 	}
 
-	reasons = slices.Concat(keepData(&spec, &present, written), keepProtections(&spec, &present))
+	reasons = slices.Concat(keepData(&spec, &present, written), r.Swarm.keepProtections(&spec, &present))
 	reasons = append(reasons, keepPublic(&spec, &present, r.OpenRoutes)...)
 	if r.Target.Level == 0 { // it may be from before the machines were closed
 		reasons = append(reasons, keepMachineName(&spec, &present)...)
@@ -97,10 +105,13 @@ func (r Rollback) restore(earlier state.DeployedService, s *Service) (_ swarm.Se
 }
 
 func (r Rollback) isInLaterDeploy(service string) bool {
-	isService := func(s state.DeployedService) bool { return s.Spec.Name == service }
 	return slices.ContainsFunc(r.History, func(d *state.Deploy) bool {
-		return d.Number > r.Target.Number && slices.ContainsFunc(d.Services, isService)
+		return d.Number > r.Target.Number && lists(d, service)
 	})
+}
+
+func lists(d *state.Deploy, service string) bool {
+	return slices.ContainsFunc(d.Services, func(s state.DeployedService) bool { return s.Spec.Name == service })
 }
 
 // lastListed returns what the files last said about a service. It is zero if the history does not know.
@@ -134,13 +145,26 @@ func hasOutgrown(earlier, present *swarm.ServiceSpec, written []string, isBuilt 
 		return false
 	}
 
-	isNew := func(m mount.Mount) bool {
-		target := path.Clean(m.Target)
-		isForeign := !isBuilt || dbimage.IsDataDir(target)
-		return isForeign && slices.Contains(written, target) && !hasSource(earlier, m)
-	}
-	isLeft := func(m mount.Mount) bool { return !hasSource(present, m) }
+	isLeft := func(m mount.Mount) bool { return !hasMount(present, m) }
+	hasLeftOne := slices.ContainsFunc(state.WritableMounts(&earlier.TaskTemplate), isLeft)
 
-	return slices.ContainsFunc(present.TaskTemplate.ContainerSpec.Mounts, isNew) &&
-		slices.ContainsFunc(state.WritableMounts(&earlier.TaskTemplate), isLeft)
+	return slices.ContainsFunc(present.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool {
+		target := path.Clean(m.Target)
+		isNew := slices.Contains(written, target) && !hasMount(earlier, m)
+		return isNew && (dbimage.IsDataDir(target) || (hasLeftOne && !isBuilt))
+	})
+}
+
+// successorOf returns the later service that has outgrown a removed one under another name, or "".
+func (r Rollback) successorOf(earlier *swarm.ServiceSpec) string {
+	for _, s := range r.Swarm.sorted() {
+		name := s.Spec.Name
+		isNew := r.isInLaterDeploy(name) && !lists(r.Target, name)
+
+		if isNew && Repository(&s.Spec) == Repository(earlier) &&
+			hasOutgrown(earlier, &s.Spec, r.Written(s), r.lastListed(name).Built) {
+			return name
+		}
+	}
+	return ""
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/label"
 )
@@ -16,7 +17,7 @@ import (
 // keepData changes an earlier spec so that it still has the data at the written targets of the present one, and nothing
 // of its own replaces or covers that. It returns what differs as a result.
 func keepData(spec, present *swarm.ServiceSpec, written []string) (reasons []string) {
-	keepLabels(spec, present, func(r *label.Row) bool { return r.Rollback == label.WithData })
+	reasons = keepDataLabels(spec, present)
 	if kept := state.ProjectBinds(present.Labels); len(kept) > 0 {
 		state.SetProjectBinds(spec, append(kept, state.ProjectBinds(spec.Labels)...))
 	}
@@ -25,7 +26,7 @@ func keepData(spec, present *swarm.ServiceSpec, written []string) (reasons []str
 	var protected []string
 	for _, target := range written {
 		m, isMounted := mountAt(present, target)
-		if isMounted && hasSource(spec, m) {
+		if isMounted && hasMount(spec, m) {
 			continue // the earlier spec has that data, too
 		}
 
@@ -53,6 +54,19 @@ func keepData(spec, present *swarm.ServiceSpec, written []string) (reasons []str
 		}
 		return hides
 	})
+	return reasons
+}
+
+// keepDataLabels keeps the labels that say where a service's data is.
+func keepDataLabels(spec, present *swarm.ServiceSpec) (reasons []string) {
+	isOfData := func(r *label.Row) bool { return r.Rollback == label.WithData }
+	for _, key := range state.Labels.Keys(isOfData) {
+		if spec.Labels[key] != present.Labels[key] {
+			reasons = append(reasons, "keeps the present setting of the label "+key)
+		}
+	}
+
+	keepLabels(spec, present, isOfData)
 	return reasons
 }
 
@@ -84,12 +98,11 @@ func mountAt(spec *swarm.ServiceSpec, target string) (_ mount.Mount, found bool)
 	return mount.Mount{}, false
 }
 
-// hasSource reports whether a spec mounts the volume or path of m. An unnamed volume is known by its target.
-func hasSource(spec *swarm.ServiceSpec, m mount.Mount) bool {
-	return slices.ContainsFunc(spec.TaskTemplate.ContainerSpec.Mounts, func(o mount.Mount) bool {
-		isSamePlace := o.Type == m.Type && path.Clean(o.Target) == path.Clean(m.Target)
-		return o.Source == m.Source && (m.Source != "" || isSamePlace)
-	})
+// hasMount reports whether a spec has the files of m at the same target.
+func hasMount(spec *swarm.ServiceSpec, m mount.Mount) bool {
+	o, found := mountAt(spec, path.Clean(m.Target))
+	isSamePart := pointer.Value(o.VolumeOptions).Subpath == pointer.Value(m.VolumeOptions).Subpath
+	return found && o.Type == m.Type && o.Source == m.Source && isSamePart
 }
 
 // describe names the source of a mount as the user's file does.

@@ -2,10 +2,12 @@ package deploy
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
@@ -38,6 +40,12 @@ func (c rollbackCase) plan() api.RollbackPlan {
 	now.Run.Listed = []state.ListedService{c.listed}
 
 	sw := &Swarm{Services: map[string]*Service{"by-hand": {Service: swarm.Service{Spec: *specOf("by-hand x")}}}}
+	sw.CheckCopies = func(spec *swarm.ServiceSpec) error {
+		if HasCopies(spec) && len(spec.TaskTemplate.ContainerSpec.Mounts) == 0 {
+			return errors.New("there is nothing to copy")
+		}
+		return nil
+	}
 	for _, s := range now.Services {
 		sw.Services[s.Spec.Name] = &Service{Service: swarm.Service{Spec: s.Spec}}
 	}
@@ -53,6 +61,7 @@ func TestRollbackOfOneService(t *testing.T) {
 		copies, twoCopies = " label=" + state.LabelVolumeCopies + "=1", " label=" + state.LabelVolumeCopies + "=2"
 		noBackup          = " label=" + state.LabelVolumeBackup + "=false"
 		backup            = " label=" + state.LabelMountBackup + "/m=true"
+		offSite, shared   = " label=" + state.LabelVolumeOffSite + "=s3", " label=" + state.LabelSharedBinds + "=true"
 		bound             = " label=" + state.LabelPublish + "5432/tcp="
 		machine, site     = " host=host-gateway,host.docker.internal", " label=" + state.LabelWeb + "="
 	)
@@ -62,7 +71,7 @@ func TestRollbackOfOneService(t *testing.T) {
 	for name, c := range map[string]rollbackCase{
 		"the earlier files":      {earlier: "a x ./v:/d:seed=1", now: "a x ./v:/d:seed=2", written: "/d"},
 		"a removed mount":        {earlier: "a x v:/d", now: "a x"},
-		"a mount that has moved": {earlier: "a x v:/d", now: "a x v:/typo", written: "/typo"},
+		"a mount that has moved": {earlier: "a x v:/d", now: "a x v:/e", written: "/e", want: "a x v:/d v:/e"},
 		"an unwritten mount":     {earlier: "a x:1", now: "a x:2 ./conf:/etc/a:seed=2 /b:/b:ro"},
 		"an unwritten volume":    {earlier: "a x v:/d", now: "a x w:/d"},
 		"the whole project":      {earlier: "a x:1", now: "a x:2 .:/app:seed=2", written: "/app"},
@@ -83,6 +92,13 @@ func TestRollbackOfOneService(t *testing.T) {
 
 		"a major upgrade": {earlier: "a db:17 v:/d", now: "a db:18 w:/d/18", written: "/d/18", want: "a db:18 w:/d/18"},
 		"a minor one":     {earlier: "a db:17.1 v:/d", now: "a db:17.2 v:/d", written: "/d"},
+		"a major upgrade in the same volume": {
+			earlier: "a db:17 v:/d/data", now: "a db:18 v:/d", written: "/d", want: "a db:18 v:/d",
+		},
+		"one from an unnamed volume": {
+			earlier: "a db:1", now: "a db:2 w:/var/lib/mysql", written: "/var/lib/mysql",
+			want: "a db:2 w:/var/lib/mysql",
+		},
 		"a further volume": {
 			earlier: "a db:1 v:/d", now: "a db:2 v:/d w:/e", written: "/d /e", want: "a db:1 v:/d w:/e",
 		},
@@ -98,6 +114,9 @@ func TestRollbackOfOneService(t *testing.T) {
 		"earlier copies":    {earlier: "a x v:/d" + copies, now: "a x v:/d"},
 		"later copies":      {earlier: "a x v:/d", now: "a x v:/d" + copies, want: "a x v:/d" + copies},
 		"more copies":       {earlier: "a x v:/d" + copies, now: "a x v:/d" + twoCopies, want: "a x v:/d" + twoCopies},
+		"fewer copies":      {earlier: "a x v:/d" + twoCopies + offSite, now: "a x v:/d" + copies},
+		"no volume to copy": {earlier: "a x", now: "a x v:/d" + copies},
+		"a later opt-out":   {earlier: "a x /m:/m", now: "a x /m:/m" + shared, want: "a x /m:/m" + shared},
 		"a later exemption": {earlier: "a x v:/d", now: "a x v:/d" + noBackup},
 		"an earlier one":    {earlier: "a x v:/d" + noBackup, now: "a x v:/d", want: "a x v:/d"},
 		"an earlier backup": {earlier: "a x /m:/m" + backup, now: "a x /m:/m"},
@@ -147,6 +166,19 @@ func TestRollbackRemovesLaterServices(t *testing.T) {
 		if !slices.Equal(c[0], c[1]) {
 			t.Errorf("the plan %s %q, want %q", what, c[0], c[1])
 		}
+	}
+}
+
+func TestRollbackKeepsUpgradedDatabase(t *testing.T) {
+	renamed := rollbackCase{earlier: "a x; db pg:16 v:/d", now: "a x; db17 pg:17 w:/d", written: "/d"}.plan()
+	if len(renamed.Specs) != 1 || renamed.Remove != nil || len(renamed.Stayed) != 2 {
+		t.Errorf("under another name, the plan removes %q and names %v", renamed.Remove, renamed.Stayed)
+	}
+
+	earlier, present := specOf("a pg:16 v:/d"), specOf("a pg:17 v:/d")
+	present.TaskTemplate.ContainerSpec.Mounts[0].VolumeOptions = &mount.VolumeOptions{Subpath: "17"}
+	if !hasOutgrown(earlier, present, []string{"/d"}, false) {
+		t.Error("in another part of its volume, the database returns to the earlier image")
 	}
 }
 

@@ -26,6 +26,8 @@ type Swarm struct {
 	// Nodes is asked during an undo, and Admit when a deploy leaves its queue. Only Step needs them.
 	Nodes Inspector
 	Admit func(*state.Deploy) error
+	// CheckCopies refuses a spec whose settings for replication are invalid. Undos and rollbacks need it.
+	CheckCopies func(*swarm.ServiceSpec) error
 }
 
 // Service is a service as the API shows it, except that its specs name their networks.

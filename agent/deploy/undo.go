@@ -143,7 +143,7 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 			if _, want := r.wanted(c.Name); want != nil && pointer.Value(want.Spec.Mode.Replicated).Replicas == nil {
 				spec.Mode = s.Spec.Mode // it may have been scaled since
 			}
-			for _, what := range keepInUndo(&spec, &s.Spec) {
+			for _, what := range r.keepInUndo(&spec, &s.Spec) {
 				r.note("note: service %s %s", c.Name, what)
 			}
 		}
@@ -156,17 +156,19 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 
 // keepInUndo is keepProtections, which includes the replicated volumes that the failed deploy has added. Those that it
 // has put in the place of others go, because the earlier ones have the data.
-func keepInUndo(spec, present *swarm.ServiceSpec) (reasons []string) {
+func (r *run) keepInUndo(spec, present *swarm.ServiceSpec) (reasons []string) {
 	if HasCopies(present) {
 		var added []string
 		for _, d := range state.DataOf(present, nil) {
-			if _, isReplaced := mountAt(spec, d.Target); d.Volume != "" && d.IsOwn() && !isReplaced {
+			_, isReplaced := mountAt(spec, d.Target)
+			hasMoved := slices.Contains(state.LocalVolumes(spec.TaskTemplate.ContainerSpec), d.Volume)
+			if d.Volume != "" && d.IsOwn() && !isReplaced && !hasMoved {
 				added = append(added, d.Target)
 			}
 		}
 		reasons = keepData(spec, present, added)
 	}
-	return append(reasons, keepProtections(spec, present)...)
+	return append(reasons, r.sw.keepProtections(spec, present)...)
 }
 
 // inAnothersWay reports whether another service has a port or route that a spec needs.

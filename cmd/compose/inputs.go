@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -62,10 +63,17 @@ func (s *envSources) add(path string, values, elsewhere map[string]string) {
 
 // lastProjectDir returns the project's directory, for a user who is in it or where the last deploy was started.
 func (l *load) lastProjectDir() string {
-	if strings.HasSuffix(filepath.ToSlash(l.workDir), "/"+l.last.Dir) {
+	dir := filepath.Join(l.workDir, l.last.Dir)
+	isMissing := func(name string) bool { return !filepath.IsAbs(name) && !isLasting(filepath.Join(dir, name)) }
+
+	// The part of the last path that leads downwards.
+	end := path.Join("/", l.last.Dir)
+	isInIt := end == "/" || strings.HasSuffix(filepath.ToSlash(l.workDir), end)
+
+	if isInIt && slices.ContainsFunc(l.last.Files, isMissing) {
 		return l.workDir
 	}
-	return filepath.Join(l.workDir, l.last.Dir)
+	return dir
 }
 
 // recallEnvFiles names the env files of the last deploy, unless the user has named some.
@@ -201,8 +209,8 @@ func (l *load) namedFiles() (next state.StackInputs) {
 	default:
 		dir = l.dir
 		next.Files, next.FilesFromEnv = files, l.filesFromEnv
-		if below, _ := filepath.Rel(l.workDir, dir); below != "." && filepath.IsLocal(below) {
-			next.Dir = filepath.ToSlash(below)
+		if way, _ := filepath.Rel(l.workDir, dir); way != "." {
+			next.Dir = filepath.ToSlash(way)
 		}
 	}
 

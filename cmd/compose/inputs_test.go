@@ -19,6 +19,8 @@ func writeCheckout(t *testing.T) string {
 		"prod.yaml":             "services: {web: {image: prod}}",
 		"named.yaml":            "name: other",
 		"ops/compose.yaml":      "services: {web: {image: ops}}",
+		"ops/ops/compose.yaml":  "services: {web: {image: inner}}",
+		"stage/compose.yaml":    "services: {web: {image: stage}}",
 		".env":                  "",
 		"prod.env":              "",
 	} {
@@ -60,10 +62,16 @@ func TestRememberedFiles(t *testing.T) {
 		"named by the directory":  {[]step{named, {unnamed: true}}, both + " prod.env"},
 		"absolute paths":          {[]step{{files: "DIR/compose.yaml DIR/prod.yaml", in: "ops"}, {}}, both + " .env"},
 		"a subdirectory":          {[]step{{files: "ops/compose.yaml"}, {}}, "ops/compose.yaml"},
-		"in that subdirectory":    {[]step{{files: "ops/compose.yaml"}, {in: "ops"}}, "compose.yaml"},
+		"in that subdirectory":    {[]step{{files: "stage/compose.yaml"}, {in: "stage"}}, "compose.yaml"},
 		"an edit of COMPOSE_FILE": {[]step{{dotEnv: variable}, {dotEnv: "COMPOSE_FILE=prod.yaml"}}, "prod.yaml .env"},
 		"the same COMPOSE_FILE":   {[]step{{files: both}, {dotEnv: variable}}, both + " .env"},
 
+		"a subdirectory with the checkout's name": {
+			[]step{{files: "ops/compose.yaml", in: "ops"}, {in: "ops"}}, "ops/compose.yaml",
+		},
+		"a directory beside this one": {
+			[]step{{files: "../stage/compose.yaml", in: "ops"}, {in: "ops"}}, "../stage/compose.yaml",
+		},
 		"another name in the file": {
 			[]step{{files: "prod.yaml named.yaml"}, {unnamed: true}}, "prod.yaml named.yaml .env",
 		},

@@ -46,7 +46,7 @@ var StoreLosses = &Feature{Since: 8, name: "the record of what an off-site store
 // whose files a written one would hide.
 var UnnamedInUpdates = &Feature{Since: 8, name: "a hook with unnamed volumes"}
 
-// WaysBack is what a deploy records for later rollbacks: the swarm's level, and the mounts with code.
+// WaysBack is what a deploy records for undos and rollbacks: the swarm's level, and the project's own mounts.
 var WaysBack = &Feature{Since: 8, name: "the record of the mounts with code"}
 
 // Base is what every supported release has. It is no row of the table.

@@ -298,6 +298,8 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		s.Labels[state.LabelPreStart] = strings.ReplaceAll(value, ",", " ")
 	case "volume":
 		c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: value, Target: "/data"}}
+	case "ro": // after volume
+		c.Mounts[0].ReadOnly = true
 	case "external":
 		options := &mount.VolumeOptions{}
 		c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: value, Target: "/data", VolumeOptions: options}}
@@ -353,6 +355,8 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		s.Labels[state.LabelTemporary] = "true"
 	case "built":
 		listed.Built = true
+	case "own-volume":
+		listed.OwnVolumes = []string{"/data"}
 	case "once":
 		entry.Once = true
 	case "after":

@@ -250,7 +250,7 @@ func noteWayBack(v state.View, d *state.Deploy) {
 
 	d.Run.Listed = slices.Clone(d.Run.Listed)
 	for i := range d.Run.Listed {
-		d.Run.Listed[i].Code = nil
+		d.Run.Listed[i].Code, d.Run.Listed[i].OwnVolumes = nil, nil
 	}
 }
 

@@ -118,10 +118,10 @@ func (b *Backend) admitQueued(c Cluster, v state.View, d *state.Deploy) error {
 }
 
 // admitService takes the change of one service of a stack through the gate. Docker's clients cannot confirm anything,
-// and rely on Swarm's behaviour, so they get its refusals as warnings.
-func (b *Backend) admitService(v state.View, spec *swarm.ServiceSpec) (warnings []string, _ error) {
+// and rely on Swarm's behaviour, so they get its refusals as warnings. So does a temporary service, as of `run`.
+func (b *Backend) admitService(v state.View, spec *swarm.ServiceSpec, isRollback bool) (warnings []string, _ error) {
 	stack := spec.Labels[state.LabelStack]
-	if b.isPartOfDeploy || stack == "" || spec.Labels[state.LabelTemporary] != "" {
+	if b.isPartOfDeploy || stack == "" {
 		return nil, nil
 	}
 	c, err := b.Manager()
@@ -129,9 +129,12 @@ func (b *Backend) admitService(v state.View, spec *swarm.ServiceSpec) (warnings 
 		return nil, err
 	}
 
-	refused := b.dataRefusals(c, v, deploy.Proposal{Stack: stack, Specs: []*swarm.ServiceSpec{spec}})
+	p := deploy.Proposal{Stack: stack, Specs: []*swarm.ServiceSpec{spec}, TakesBackUpdate: isRollback}
+	refused := b.dataRefusals(c, v, p)
+
+	isWarned := b.isOtherClient || spec.Labels[state.LabelTemporary] != ""
 	isHidden := func(r refusal) bool { return r.err == errOthers }
-	if !b.isOtherClient || slices.ContainsFunc(refused, isHidden) {
+	if !isWarned || slices.ContainsFunc(refused, isHidden) {
 		return nil, joinRefusals(refused)
 	}
 

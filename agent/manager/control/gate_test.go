@@ -128,6 +128,39 @@ func TestDockersClientsAreOnlyWarned(t *testing.T) {
 	})
 }
 
+func TestTemporaryServiceIsWarned(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.must(submitWriter(w.backend, "crm_db pg"))
+		w.pass(time.Minute)
+
+		spec := writerSpec("test_db pg")
+		spec.Labels[state.LabelTemporary] = "true"
+		made, err := w.backend.CreateService(*spec, "", false)
+		w.must(err)
+		if !strings.Contains(strings.Join(made.Warnings, "\n"), "two writers") {
+			t.Errorf("the warnings are %q, want the second writer", made.Warnings)
+		}
+	})
+}
+
+func TestReaderKeepsWrittenVolumeInRollback(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		for _, services := range []string{"web=app:1; nginx=app:1", "web=app:1 volume=up; nginx=app:1 volume=up ro"} {
+			_, err := w.submit(services)
+			w.must(err)
+			w.settle()
+		}
+
+		plan, err := w.backend.rollbackPlan(t.Context(), testStack, 1)
+		w.must(err)
+		for _, spec := range plan.Specs {
+			if len(spec.TaskTemplate.ContainerSpec.Mounts) != 1 {
+				t.Errorf("service %s loses the uploads", spec.Name)
+			}
+		}
+	})
+}
+
 func TestQueuedDeployPassesTheGateAgain(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		_, err := w.submit("web=app:1")

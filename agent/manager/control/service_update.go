@@ -122,7 +122,7 @@ func (b *Backend) checkUpdate(v state.View, s, old *state.Service, rollback bool
 		return nil, err
 	}
 
-	shared, err := b.admitService(v, &s.Spec)
+	shared, err := b.admitService(v, &s.Spec, rollback)
 	if err != nil {
 		return nil, err
 	}

@@ -101,7 +101,7 @@ func (b *Backend) CreateService(
 		if err := b.checkService(v, s, nil); err != nil {
 			return nil, err
 		}
-		shared, err := b.admitService(v, &s.Spec)
+		shared, err := b.admitService(v, &s.Spec, false)
 		if err != nil {
 			return nil, err
 		}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/docker/docker/api/types/mount"
+
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/api/apierr"
 	"github.com/meshswarm/meshswarm/agent/deploy"
@@ -39,13 +41,15 @@ func (b *Backend) rollbackPlan(ctx context.Context, stack string, number int) (a
 	usage := state.NewUsage(v)
 	return deploy.Rollback{
 		Target: history[i], History: history, Swarm: b.stackView(v, stack), OpenRoutes: whole.Cluster().OpenRoutes,
-		Written: func(s *deploy.Service) []string { return writtenTargets(ctx, c, usage, v.Service(s.ID)) },
+		Written: func(s *deploy.Service) []string { return writtenTargets(ctx, c, v, usage, v.Service(s.ID)) },
 	}.Plan(), nil
 }
 
-// writtenTargets returns where a service's tasks may have written data, sorted. Only a volume that started with files
-// can prove the opposite, and its node compares those now.
-func writtenTargets(ctx context.Context, c Cluster, usage *state.Usage, s *state.Service) (targets []string) {
+// writtenTargets returns where a service has data that tasks may have written, sorted. Only a volume that started with
+// files can prove the opposite, and its node compares those now.
+func writtenTargets(
+	ctx context.Context, c Cluster, v state.View, usage *state.Usage, s *state.Service,
+) (targets []string) {
 	isWritten := func(volume string) bool {
 		return slices.ContainsFunc(usage.Named(volume), func(h state.Holding) bool {
 			return h.Volume == nil || mayBeWritten(ctx, c, h.Node, volume)
@@ -56,7 +60,7 @@ func writtenTargets(ctx context.Context, c Cluster, usage *state.Usage, s *state
 		for _, use := range r.Uses() {
 			isReported := len(usage.Named(use.Volume)) > 0
 			switch {
-			case use.ReadOnly, use.Kind == state.DataCache, use.Kind == state.DataDropped:
+			case use.ReadOnly && !hasWriter(v, use.Volume), use.Kind == state.DataCache, use.Kind == state.DataDropped:
 			case isReported && !isWritten(use.Volume):
 			case isReported || r.Node != nil:
 				targets = append(targets, use.Target)
@@ -72,4 +76,12 @@ func writtenTargets(ctx context.Context, c Cluster, usage *state.Usage, s *state
 
 	slices.Sort(targets)
 	return slices.Compact(targets)
+}
+
+// hasWriter reports whether any service can write to a named volume.
+func hasWriter(v state.View, volume string) bool {
+	isVolume := func(m mount.Mount) bool { return m.Type == mount.TypeVolume && m.Source == volume }
+	return volume != "" && slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
+		return slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), isVolume)
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/deploy"
+	"github.com/meshswarm/meshswarm/agent/manager/validate"
 	"github.com/meshswarm/meshswarm/agent/site/cert"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
@@ -17,6 +18,7 @@ import (
 func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	sw := &deploy.Swarm{Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}}
 	sw.Sites = func() siteguard.Swarm { return siteguard.Of(v) }
+	sw.CheckCopies = validate.Copies
 	tasks := newTaskView(v)
 	usage := state.NewUsage(v)
 	for _, s := range v.ServicesByStack(stack) {

@@ -17,8 +17,8 @@ import (
 // Placeholder is the content of a secret or config in a dry run whose request leaves it out.
 const Placeholder = "-"
 
-// validateCopies checks the labels that ask for copies, and refuses services whose volumes cannot have any.
-func validateCopies(spec *swarm.ServiceSpec) error {
+// Copies checks the labels that ask for copies, and refuses services whose volumes cannot have any.
+func Copies(spec *swarm.ServiceSpec) error {
 	isSet := func(key string) bool {
 		_, found := spec.Labels[key]
 		return found

@@ -32,7 +32,7 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 	}
 
 	for _, validate := range []func(*swarm.ServiceSpec) error{
-		validateCopies, validateVolumePlacement, validateSites, validateRebalance, validateSleep,
+		Copies, validateVolumePlacement, validateSites, validateRebalance, validateSleep,
 	} {
 		if err := validate(s); err != nil {
 			return err

@@ -118,7 +118,12 @@ func Measure(ctx context.Context, volumes []Volume, limit int64) (int64, error) 
 // hasModified reports whether an entry of some volumes was modified at or after a time. It stops at the first.
 func hasModified(volumes []Volume, since time.Time) (bool, error) {
 	c := counter{weigh: func(st *unix.Stat_t) int64 {
-		if time.Unix(st.Mtim.Unix()).Before(since) {
+		at := st.Mtim
+		if st.Mode&unix.S_IFMT == unix.S_IFREG {
+			at = st.Ctim // `cp -a`, rsync and tar give the files that they write old times
+		}
+
+		if time.Unix(at.Unix()).Before(since) {
 			return 0
 		}
 		return 1

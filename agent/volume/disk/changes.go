@@ -10,7 +10,7 @@ import (
 )
 
 // HasChanged reports whether anything in some volumes and paths of the machine was written, added or removed at or
-// after a time. It goes by the times of modification, so a new owner or mode does not count.
+// after a time. A new owner or mode counts for a file, but not for a directory.
 func (d *Disk) HasChanged(ctx context.Context, names, paths []string, since time.Time) (bool, error) {
 	byName := map[string]string{}
 	names = slices.Clone(names)

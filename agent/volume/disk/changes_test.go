@@ -1,7 +1,7 @@
 package disk
 
 import (
-	"io/fs"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,26 +10,39 @@ import (
 
 func TestHasChanged(t *testing.T) {
 	t.Parallel()
-	start := time.Now().Add(-time.Minute)
-
 	for name, c := range map[string]struct {
 		do   func(dir string) error
 		want bool
 	}{
-		"nothing":      {func(string) error { return nil }, false},
-		"another mode": {func(dir string) error { return os.Chmod(dir+"/sub/a", 0o600) }, false},
-		"a write":      {func(dir string) error { return os.WriteFile(dir+"/sub/a", []byte("x"), 0o600) }, true},
-		"a removal":    {func(dir string) error { return os.Remove(dir + "/sub/a") }, true},
-		"a rename":     {func(dir string) error { return os.Rename(dir+"/sub", dir+"/other") }, true},
+		"nothing": {func(string) error { return nil }, false},
+		"a copy with an old time": {func(dir string) error {
+			err := os.WriteFile(dir+"/sub/a", []byte("x"), 0o600)
+			return errors.Join(err, os.Chtimes(dir+"/sub/a", time.Time{}, time.Unix(1, 0)))
+		}, true},
+		"a directory's mode": {func(dir string) error { return os.Chmod(dir+"/sub", 0o700) }, false},
+		"a write":            {func(dir string) error { return os.WriteFile(dir+"/sub/a", []byte("x"), 0o600) }, true},
+		"a removal":          {func(dir string) error { return os.Remove(dir + "/sub/a") }, true},
+		"a rename":           {func(dir string) error { return os.Rename(dir+"/sub", dir+"/other") }, true},
 	} {
 		n, dir := newTestNode(t), makeFiles(t, t.TempDir(), "sub/a")
-		check(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
-			return os.Chtimes(path, time.Time{}, start.Add(-time.Second))
-		}))
+		start := nextFileTime(t)
 		check(t, c.do(dir))
 
 		if got, err := n.HasChanged(t.Context(), nil, []string{dir}, start); got != c.want || err != nil {
 			t.Errorf("after %s, HasChanged() = %t, %v, want %t", name, got, err, c.want)
+		}
+	}
+}
+
+// nextFileTime returns a time that is later than those of all files so far. The kernel's clock for files is coarse.
+func nextFileTime(t *testing.T) time.Time {
+	file := filepath.Join(t.TempDir(), "clock")
+	for now := time.Now(); ; {
+		check(t, os.WriteFile(file, []byte("x"), 0o600))
+		info, err := os.Stat(file)
+		check(t, err)
+		if info.ModTime().After(now) {
+			return info.ModTime()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
@@ -71,7 +72,7 @@ func (plan *stackPlan) askLeader(ctx context.Context) (refused []error, _ error)
 	}
 	if len(body) > maxCheck {
 		plan.dryRunNote("the stack is too large for the managers to check it before it is deployed")
-		return nil, nil
+		return nil, converge.CheckLeader(ctx, plan.node) // which checks it at the submission
 	}
 
 	answer, err := api.New(plan.node).DryRun(ctx, request)

@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/deploy"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -25,6 +26,9 @@ func (plan *stackPlan) request() api.DeployRequest {
 	r.ClosesPorts = plan.o.adopt && plan.o.hasOpenMachines
 	for _, s := range plan.stack.Services {
 		listed := state.ListedService{Name: s.Spec.Name, Built: s.Build != nil, Code: plan.codeTargets(&s)}
+		if s.Build != nil {
+			listed.OwnVolumes = image.OwnVolumes(s.Build)
+		}
 		for _, d := range s.After {
 			listed.After = append(listed.After, state.Condition{
 				Service: plan.stack.Service(d.Service).Spec.Name, Is: d.Condition, Optional: !d.Required,
