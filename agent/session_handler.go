@@ -77,6 +77,8 @@ func (h sessionHandler) Volumes(
 		out.Links = linkTargets(req.Paths)
 	case state.VolumesInspectTasks:
 		out, err = h.inspectTasks(ctx, req)
+	case state.VolumesFindFile:
+		out.Changed, err = h.disk.HasFiles(ctx, req.Names, req.Paths)
 	default:
 		err = fmt.Errorf("this node does not know how to %q volumes: its meshswarm is another version than the "+
 			"manager's", req.Do)

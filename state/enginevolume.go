@@ -60,6 +60,8 @@ const (
 	// VolumesInspectTasks asks for the VOLUMEs of the images of VolumeRequest.Tasks, and whether the files in Names and
 	// Paths have changed since the first of those tasks started.
 	VolumesInspectTasks = "inspect-tasks"
+	// VolumesFindFile asks whether VolumeRequest.Names and Paths have anything but directories, as Changed.
+	VolumesFindFile = "find-file"
 )
 
 // VolumeRequest lists or changes the volumes of a node's engine. Apart from tasks, managers have no other access to it.

@@ -143,7 +143,7 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 			if _, want := r.wanted(c.Name); want != nil && pointer.Value(want.Spec.Mode.Replicated).Replicas == nil {
 				spec.Mode = s.Spec.Mode // it may have been scaled since
 			}
-			for _, what := range r.keepInUndo(&spec, &s.Spec) {
+			for _, what := range slices.Concat(r.keepInUndo(&spec, &s.Spec), leftVolumes(&spec, &s.Spec)) {
 				r.note("note: service %s %s", c.Name, what)
 			}
 		}
@@ -169,6 +169,16 @@ func (r *run) keepInUndo(spec, present *swarm.ServiceSpec) (reasons []string) {
 		reasons = keepData(spec, present, added)
 	}
 	return append(reasons, r.sw.keepProtections(spec, present)...)
+}
+
+// leftVolumes names the volumes that a failed deploy has added, and that the earlier spec lacks.
+func leftVolumes(spec, present *swarm.ServiceSpec) (notes []string) {
+	for _, volume := range state.LocalVolumes(present.TaskTemplate.ContainerSpec) {
+		if !slices.Contains(state.LocalVolumes(spec.TaskTemplate.ContainerSpec), volume) {
+			notes = append(notes, "no longer mounts volume "+volume+", which keeps whatever was written there")
+		}
+	}
+	return notes
 }
 
 // inAnothersWay reports whether another service has a port or route that a spec needs.

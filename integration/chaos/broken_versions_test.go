@@ -45,6 +45,9 @@ func TestBrokenVersions(t *testing.T) {
 	if out := o.must("deploy", "shop"); strings.Contains(out, "different nodes") {
 		t.Error("the deploy says that web and worker do not share the new ./media")
 	}
+	if out := o.must("stack", "rollback", "--dry-run", "shop"); strings.Contains(out, "keeps ./media") {
+		t.Error("a rollback would keep ./media, although it is empty")
+	}
 	o.wantPage("/upload/tea", "saved")
 
 	if out := o.must("stack", "rollback", "shop"); !strings.Contains(out, "shop_web keeps ./media") {

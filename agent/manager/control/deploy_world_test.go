@@ -170,6 +170,8 @@ func (c worldCluster) Volumes(_ context.Context, _ string, r state.VolumeRequest
 		answer.Volumes = []state.EngineVolume{{Name: "votes"}}
 	}
 
+	answer.Changed = r.Do == state.VolumesFindFile
+
 	v := c.w.store.View()
 	for _, id := range r.Tasks {
 		t := v.Task(id)

@@ -45,14 +45,20 @@ func (b *Backend) rollbackPlan(ctx context.Context, stack string, number int) (a
 	}.Plan(), nil
 }
 
-// writtenTargets returns where a service has data that tasks may have written, sorted. Only a volume that started with
-// files can prove the opposite, and its node compares those now.
+// writtenTargets returns where a service has data that tasks may have written, sorted. The nodes can prove the opposite
+// for what is empty, or has only the files that it started with.
 func writtenTargets(
 	ctx context.Context, c Cluster, v state.View, usage *state.Usage, s *state.Service,
 ) (targets []string) {
+	hasFiles := func(n *state.Node, req state.VolumeRequest) bool {
+		req.Do = state.VolumesFindFile
+		answer, err := c.Volumes(ctx, n.ID, req)
+		return answer.Changed || err != nil
+	}
 	isWritten := func(volume string) bool {
 		return slices.ContainsFunc(usage.Named(volume), func(h state.Holding) bool {
-			return h.Volume == nil || mayBeWritten(ctx, c, h.Node, volume)
+			req := state.VolumeRequest{Names: []string{volume}}
+			return h.Volume == nil || (mayBeWritten(ctx, c, h.Node, volume) && hasFiles(h.Node, req))
 		})
 	}
 
@@ -62,6 +68,7 @@ func writtenTargets(
 			switch {
 			case use.ReadOnly && !hasWriter(v, use.Volume), use.Kind == state.DataCache, use.Kind == state.DataDropped:
 			case isReported && !isWritten(use.Volume):
+			case use.Path != "" && r.Node != nil && !hasFiles(r.Node, state.VolumeRequest{Paths: []string{use.Path}}):
 			case isReported || r.Node != nil:
 				targets = append(targets, use.Target)
 			}

@@ -79,6 +79,8 @@ type Request struct {
 	Step    *Step `json:"step,omitempty"`
 	// ModifiedSince asks for no pass, but for Result.Unchanged: whether all entries are older than that.
 	ModifiedSince time.Time `json:"modifiedSince,omitzero"`
+	// AnyFile is like ModifiedSince, but asks whether all entries are directories.
+	AnyFile bool `json:"anyFile,omitempty"`
 
 	// The copier sets these. pages and follower are its state from earlier scans with Patch, and earlier requests for
 	// WAL.
@@ -200,9 +202,9 @@ func (r Request) run(files []*os.File, target *applier, may rights) (Result, err
 		_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 10)
 		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofThread, 0, bestEffort|level)
 	}
-	if !r.ModifiedSince.IsZero() {
-		isModified, err := hasModified(r.Volumes, r.ModifiedSince)
-		return Result{Unchanged: !isModified}, err
+	if r.AnyFile || !r.ModifiedSince.IsZero() {
+		isFound, err := hasEntry(r.Volumes, r.asksFor)
+		return Result{Unchanged: !isFound}, err
 	}
 	if r.Measure {
 		size, err := Measure(context.Background(), r.Volumes, r.Limit)

@@ -115,18 +115,26 @@ func Measure(ctx context.Context, volumes []Volume, limit int64) (int64, error) 
 	return c.count(ctx, volumes)
 }
 
-// hasModified reports whether an entry of some volumes was modified at or after a time. It stops at the first.
-func hasModified(volumes []Volume, since time.Time) (bool, error) {
-	c := counter{weigh: func(st *unix.Stat_t) int64 {
-		at := st.Mtim
-		if st.Mode&unix.S_IFMT == unix.S_IFREG {
-			at = st.Ctim // `cp -a`, rsync and tar give the files that they write old times
-		}
+// asksFor reports whether an entry answers AnyFile or ModifiedSince.
+func (r Request) asksFor(st *unix.Stat_t) bool {
+	if r.AnyFile {
+		return !isDirectory(st)
+	}
 
-		if time.Unix(at.Unix()).Before(since) {
-			return 0
+	at := st.Mtim
+	if st.Mode&unix.S_IFMT == unix.S_IFREG {
+		at = st.Ctim // `cp -a`, rsync and tar give the files that they write old times
+	}
+	return !time.Unix(at.Unix()).Before(r.ModifiedSince)
+}
+
+// hasEntry reports whether some volumes have an entry that matches. It stops at the first.
+func hasEntry(volumes []Volume, matches func(*unix.Stat_t) bool) (bool, error) {
+	c := counter{weigh: func(st *unix.Stat_t) int64 {
+		if matches(st) {
+			return 1
 		}
-		return 1
+		return 0
 	}}
 
 	found, err := c.count(context.Background(), volumes)

@@ -12,6 +12,16 @@ import (
 // HasChanged reports whether anything in some volumes and paths of the machine was written, added or removed at or
 // after a time. A new owner or mode counts for a file, but not for a directory.
 func (d *Disk) HasChanged(ctx context.Context, names, paths []string, since time.Time) (bool, error) {
+	return d.find(ctx, names, paths, copier.Request{ModifiedSince: since})
+}
+
+// HasFiles reports whether some volumes and paths of the machine have anything but directories.
+func (d *Disk) HasFiles(ctx context.Context, names, paths []string) (bool, error) {
+	return d.find(ctx, names, paths, copier.Request{AnyFile: true})
+}
+
+// find reports whether a copier finds an entry that a request asks for.
+func (d *Disk) find(ctx context.Context, names, paths []string, request copier.Request) (bool, error) {
 	byName := map[string]string{}
 	names = slices.Clone(names)
 	for _, path := range paths {
@@ -32,7 +42,8 @@ func (d *Disk) HasChanged(ctx context.Context, names, paths []string, since time
 	}
 	defer p.close()
 
-	if err := p.request(copier.Request{ModifiedSince: since, Urgent: true}); err != nil {
+	request.Urgent = true
+	if err := p.request(request); err != nil {
 		return false, err
 	}
 	result, err := p.result(ctx)

@@ -34,6 +34,18 @@ func TestHasChanged(t *testing.T) {
 	}
 }
 
+func TestHasFiles(t *testing.T) {
+	t.Parallel()
+	n, dir := newTestNode(t), makeFiles(t, t.TempDir(), "sub/a")
+
+	for _, want := range []bool{true, false} {
+		if got, err := n.HasFiles(t.Context(), nil, []string{dir}); got != want || err != nil {
+			t.Errorf("HasFiles() = %t, %v, want %t", got, err, want)
+		}
+		check(t, os.RemoveAll(dir+"/sub/a"))
+	}
+}
+
 // nextFileTime returns a time that is later than those of all files so far. The kernel's clock for files is coarse.
 func nextFileTime(t *testing.T) time.Time {
 	file := filepath.Join(t.TempDir(), "clock")

@@ -61,7 +61,7 @@ type loss struct {
 	protection   bool // of a site, or an egress list
 }
 
-// losses returns the sites, their protections, the copies and the egress lists that the plan removes.
+// losses returns the sites, their protections, the copies, mounts and egress lists that the plan removes.
 func (plan *stackPlan) losses() []loss {
 	var others []loss
 	for _, s := range plan.have.sortedServices() {
@@ -70,6 +70,11 @@ func (plan *stackPlan) losses() []loss {
 		if !managersWarn && plan.endsCopies(&s.Spec) {
 			others = append(others, loss{what: "the replication of the volumes of service " + s.Spec.Name,
 				remedy: "give the service x-copies"})
+		}
+		for _, volume := range plan.leftVolumes(&s.Spec) {
+			what := fmt.Sprintf("the last mount of volume %s, so service %s no longer sees its files", volume,
+				s.Spec.Name)
+			others = append(others, loss{what: what, remedy: "mount the volume again"})
 		}
 		if plan.endsEgressList(&s.Spec) {
 			others = append(others, loss{what: "the egress list of service " + s.Spec.Name,
@@ -88,6 +93,23 @@ func (plan *stackPlan) sites() (before, after []sitespec.Site) {
 		after = append(after, state.SitesOf(s.Spec.Labels)...)
 	}
 	return before, after
+}
+
+// leftVolumes returns the volumes that an updated service writes to now, and that none mounts after the deploy.
+func (plan *stackPlan) leftVolumes(have *swarm.ServiceSpec) (volumes []string) {
+	if plan.service(have.Name) == nil {
+		return nil
+	}
+
+	for _, d := range state.DataOf(have, nil) {
+		mountsIt := func(w state.DeployedService) bool {
+			return slices.Contains(state.LocalVolumes(w.Spec.TaskTemplate.ContainerSpec), d.Volume)
+		}
+		if d.Volume != "" && d.IsOwn() && !d.ReadOnly && !slices.ContainsFunc(plan.wanted, mountsIt) {
+			volumes = append(volumes, d.Volume)
+		}
+	}
+	return volumes
 }
 
 // endsEgressList reports whether an existing service has an egress list, and stays without one.
