@@ -154,6 +154,10 @@ func (o *oracle) rotate() {
 }
 
 func (o *oracle) cloneForCI() {
+	if !slices.ContainsFunc(pages, o.project.has) {
+		o.deploy() // without git's history, a whole path that is missing may as well be left out of the checkout
+	}
+
 	o.project.clone("--depth=1")
 	o.writeDotEnv()
 }

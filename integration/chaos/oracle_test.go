@@ -185,7 +185,8 @@ func (o *oracle) deployRefused() {
 	before := o.objects()
 	out, succeeded := o.run(o.deployLine()...)
 	if succeeded {
-		o.t.Fatalf("the deploy has exited with 0, although %s", obstacles[0].cause)
+		o.t.Fatalf("the deploy has exited with 0, although %s. Now site sees %v", obstacles[0].cause,
+			o.sightOf("shop_site"))
 	}
 
 	o.checkObjects(before)

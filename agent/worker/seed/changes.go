@@ -36,8 +36,9 @@ type Comparison struct {
 	Found Files
 }
 
-// maxCompared is the size, in bytes, up to which Comparison.Found has the hash of each edited file.
-const maxCompared = 1 << 20
+// maxCompared is the size, in bytes, up to which Comparison.Found has the hash of each edited file. It also has that
+// of the first added files of this size, up to maxAddedCompared in all.
+const maxCompared, maxAddedCompared = 1 << 20, 16 << 20
 
 // errEnough ends a search at its limit.
 var errEnough = errors.New("enough changes were found")
@@ -47,6 +48,8 @@ type search struct {
 	Comparison
 	seen    map[string]bool
 	changed []string
+	// addedBytes counts for maxAddedCompared.
+	addedBytes int64
 }
 
 // InDirectory returns the paths that were written, added or removed in a directory.
@@ -136,9 +139,7 @@ func (s *search) visit(name string, found Entry, hashOf func() (string, error)) 
 	if mayBe(seeded) && !s.Thorough && found.Modified == seeded.Modified {
 		return nil
 	}
-	// A deploy compares an edited file with the checkout's, which the user may have made the same.
-	isCompared := s.Found != nil && wasSeeded && found.Kind == File && found.Size <= maxCompared
-	if mayBe(seeded) || mayBe(s.Offered[name]) || isCompared {
+	if mayBe(seeded) || mayBe(s.Offered[name]) || s.isCompared(found, wasSeeded) {
 		if found.Hash, err = hashOf(); err != nil {
 			return err
 		}
@@ -147,6 +148,21 @@ func (s *search) visit(name string, found Entry, hashOf func() (string, error)) 
 		return nil
 	}
 	return s.add(name, found)
+}
+
+// isCompared reports whether a changed file gets a hash. A deploy compares it with the checkout's, which the user may
+// have made the same.
+func (s *search) isCompared(found Entry, wasSeeded bool) bool {
+	if s.Found == nil || found.Kind != File || found.Size > maxCompared {
+		return false
+	}
+	if wasSeeded {
+		return true
+	}
+
+	const leastCost = 4096 // of opening a file
+	s.addedBytes += max(found.Size, leastCost)
+	return s.addedBytes <= maxAddedCompared
 }
 
 func (s *search) isMountPoint(name string, found Entry) bool {

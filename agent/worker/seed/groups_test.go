@@ -245,3 +245,17 @@ func TestEditedFilesAreHashed(t *testing.T) {
 		t.Errorf("found %+v (%v), want the hash %s", c.Found, err, want)
 	}
 }
+
+// A task may have created a file with the name and size of one that the checkout is about to add.
+func TestAddedFilesAreHashed(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "page"), []byte("theirs"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	c := Comparison{Limit: 2, Found: Files{}}
+	_, err := c.InDirectory(dir)
+	if want, _ := projectfiles.Hash(strings.NewReader("theirs")); err != nil || c.Found["page"].Hash != want {
+		t.Errorf("found %+v (%v), want the hash %s", c.Found, err, want)
+	}
+}
