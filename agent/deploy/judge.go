@@ -315,7 +315,7 @@ func (s *Service) startPeriod() time.Duration {
 }
 
 // overdue returns the failure of a service whose tasks have not come to run within its update timeout, or nil. A job
-// may take as long as it needs, unless it only waits for a node.
+// may take as long as it needs, except that a command does not wait longer for its node.
 func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 	isJob := state.ModeOf(s.Spec.Mode).Job()
 	isBusy := false
@@ -332,7 +332,7 @@ func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 	}
 
 	limit := state.UpdateTimeout(s.Spec.Labels) + s.startPeriod()
-	mayGoOn := isJob && (isBusy || waiting == nil)
+	mayGoOn := isJob && (isBusy || waiting == nil || !r.limitsJobs)
 	if mayGoOn || r.sw.Now.Sub(since) < limit {
 		return nil
 	}

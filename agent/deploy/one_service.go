@@ -73,6 +73,7 @@ func (c soleChange) judge() verdict {
 		progress.Changes = []state.ServiceChange{{Name: s.Spec.Name, First: c.Since, At: c.Since}}
 	}
 	r := newRun(&state.Deploy{Run: progress}, nil, &Swarm{Now: c.now, Services: map[string]*Service{s.Spec.Name: s}})
+	r.limitsJobs = true
 
 	if s.updateIs(swarm.UpdateStateRollbackStarted) { // the command's outcome is the end of that rollback
 		v := r.count(s, c.Since)

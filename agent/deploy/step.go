@@ -58,6 +58,8 @@ type run struct {
 	size    int
 	// settlesSites is set if the services are to get the sites of the files, without the guards that they have held.
 	settlesSites bool
+	// limitsJobs is set for a command's change, which ends if a job finds no node. A deploy waits for one.
+	limitsJobs bool
 }
 
 func newRun(old *state.Deploy, history []*state.Deploy, sw *Swarm) *run {
