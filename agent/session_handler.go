@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,8 +78,8 @@ func (h sessionHandler) Volumes(
 		out.Links = linkTargets(req.Paths)
 	case state.VolumesInspectTasks:
 		out, err = h.inspectTasks(ctx, req)
-	case state.VolumesFindFile:
-		out.Changed, err = h.disk.HasFiles(ctx, req.Names, req.Paths)
+	case state.VolumesFindData:
+		out.Changed, err = h.hasData(ctx, req)
 	default:
 		err = fmt.Errorf("this node does not know how to %q volumes: its meshswarm is another version than the "+
 			"manager's", req.Do)
@@ -100,6 +101,17 @@ func (h sessionHandler) inspectTasks(ctx context.Context, req state.VolumeReques
 	age := max(time.Since(started), req.Age) + startSlack
 	answer.Changed, err = h.disk.HasChanged(ctx, req.Names, req.Paths, time.Now().Add(-age))
 	return answer, err
+}
+
+// hasData implements state.VolumesFindData.
+func (h sessionHandler) hasData(ctx context.Context, req state.VolumeRequest) (bool, error) {
+	names := slices.DeleteFunc(slices.Clone(req.Names), func(name string) bool {
+		return h.volumes.HasOnlySeedAndCaches(ctx, name)
+	})
+	if len(names)+len(req.Paths) == 0 {
+		return false, nil
+	}
+	return h.disk.HasFiles(ctx, names, req.Paths)
 }
 
 // linkTargets returns state.VolumeAnswer.Links.

@@ -42,6 +42,8 @@ type DeployRun struct {
 	// Stayed lists the services that differ from the current deploy: this one, or Previous if this one is Undone.
 	// For a rollback, it also has those that differ from the deploy which it restores.
 	Stayed []StayedService `json:"Stayed,omitempty"`
+	// Protected names the services that an undo has restored together with a protection from the failed deploy.
+	Protected []string `json:"Protected,omitempty"`
 }
 
 // DeployPhase is how far a DeployRun is.

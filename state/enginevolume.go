@@ -60,8 +60,9 @@ const (
 	// VolumesInspectTasks asks for the VOLUMEs of the images of VolumeRequest.Tasks, and whether the files in Names and
 	// Paths have changed since the first of those tasks started.
 	VolumesInspectTasks = "inspect-tasks"
-	// VolumesFindFile asks whether VolumeRequest.Names and Paths have anything but directories, as Changed.
-	VolumesFindFile = "find-file"
+	// VolumesFindData asks whether VolumeRequest.Names and Paths have a file that is neither from their seed
+	// nor a log or cache beside it. The answer is Changed.
+	VolumesFindData = "find-data"
 )
 
 // VolumeRequest lists or changes the volumes of a node's engine. Apart from tasks, managers have no other access to it.

@@ -19,6 +19,7 @@ var unreleased = map[string]string{
 	"deploy Record.Inputs": "agent/manager/control drops it without feature.StackInputs",
 	"deploy Record.Paths":  "agent/manager/control drops it without feature.CheckoutFiles",
 
+	"deploy Run.Protected":         "agent/deploy sets it only in a deploy with a Level",
 	"deploy Level":                 "agent/manager/control sets it with feature.WaysBack",
 	"deploy Run.Listed.OwnVolumes": "agent/manager/control drops it without feature.WaysBack",
 	"deploy Run.Listed.Code":       "agent/manager/control drops it without feature.WaysBack",

@@ -68,6 +68,7 @@ func newRun(old *state.Deploy, history []*state.Deploy, sw *Swarm) *run {
 	progress.Changes = slices.Clone(progress.Changes)
 	progress.Messages = slices.Clip(progress.Messages)
 	progress.Stayed = slices.Clip(progress.Stayed)
+	progress.Protected = slices.Clip(progress.Protected)
 	if progress.Failure != nil {
 		progress.Failure = new(*progress.Failure)
 	}

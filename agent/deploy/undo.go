@@ -8,6 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/siteguard"
+	"github.com/meshswarm/meshswarm/state/sitespec"
 )
 
 // whyNotUndone returns why a failed deploy is left as it is, or "".
@@ -143,15 +144,42 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 			if _, want := r.wanted(c.Name); want != nil && pointer.Value(want.Spec.Mode.Replicated).Replicas == nil {
 				spec.Mode = s.Spec.Mode // it may have been scaled since
 			}
-			for _, what := range slices.Concat(r.keepInUndo(&spec, &s.Spec), leftVolumes(&spec, &s.Spec)) {
+
+			kept := r.keepInUndo(&spec, &s.Spec)
+			if len(kept) > 0 {
+				r.noteProtected(c.Name)
+			}
+			for _, what := range append(kept, leftVolumes(&spec, &s.Spec)...) {
 				r.note("note: service %s %s", c.Name, what)
 			}
 		}
 		earlier[c.Name] = &spec
 	}
+
 	r.keepGuards(earlier)
+	for _, c := range r.Changes {
+		if spec := earlier[c.Name]; spec != nil && hasMoreGuards(spec, c.Before) {
+			r.noteProtected(c.Name)
+		}
+	}
+
 	r.restoreSites(earlier)
 	return earlier
+}
+
+// hasMoreGuards reports whether keepGuards has given a spec a site that it did not have in that form.
+func hasMoreGuards(spec, before *swarm.ServiceSpec) bool {
+	had := state.SitesOf(before.Labels)
+	isNew := func(s sitespec.Site) bool { return !slices.Contains(had, s) }
+	return slices.ContainsFunc(state.SitesOf(spec.Labels), isNew)
+}
+
+// noteProtected records for the history that a restored service keeps a protection, if the swarm can store that.
+func (r *run) noteProtected(service string) {
+	if r.d.Level != 0 && !slices.Contains(r.Protected, service) {
+		r.Protected = append(r.Protected, service)
+		r.dirty = true
+	}
 }
 
 // keepInUndo is keepProtections, which includes the replicated volumes that the failed deploy has added. Those that it

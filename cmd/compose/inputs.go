@@ -21,10 +21,9 @@ import (
 type Inputs struct {
 	// Record is what the stack remembers of it. It has no Origin.
 	Record state.StackInputs
-	// Read has the Compose files and the env files, as they are named in messages. IsRecalled is set if the stack's
-	// record has named some of them.
-	Read       []string
-	IsRecalled bool
+	// Read has the Compose files and the env files, as they are named in messages. Recalled has those that the
+	// stack's record has named.
+	Read, Recalled []string
 
 	// envFiles are the files that variables can come from, and unset the variables that the files have asked for in
 	// vain.
@@ -170,7 +169,7 @@ func recordedPaths(dir string, files []string) (recorded []string) {
 // inputs returns what the load has read.
 func (l *load) inputs() *Inputs {
 	in := &Inputs{
-		Record: l.namedFiles(), Read: l.filesRead(), IsRecalled: l.recalledFiles || l.recalledEnvFiles,
+		Record: l.namedFiles(), Read: l.filesRead(), Recalled: l.filesRecalled(),
 		unset: map[string]bool{},
 	}
 
@@ -229,6 +228,22 @@ func (l *load) filesRead() (names []string) {
 		if isLasting(path) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
+	}
+	return names
+}
+
+// filesRecalled returns Inputs.Recalled.
+func (l *load) filesRecalled() (names []string) {
+	var paths []string
+	if l.recalledFiles {
+		paths = l.Files
+	}
+	if l.recalledEnvFiles {
+		paths = slices.Concat(paths, l.EnvFiles)
+	}
+
+	for _, path := range paths {
+		names = append(names, displayPath(absolute(path)))
 	}
 	return names
 }

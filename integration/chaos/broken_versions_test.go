@@ -55,6 +55,7 @@ func TestBrokenVersions(t *testing.T) {
 	}
 	o.wantPage("/", "good tea")
 	o.must("deploy", "shop")
+	o.rollBackMountedCode()
 
 	for _, b := range breakages {
 		specs, files := o.specs(), maps.Clone(o.project.files)
@@ -77,6 +78,19 @@ func TestBrokenVersions(t *testing.T) {
 		o.revert(files)
 	}
 	o.must("deploy", "shop")
+}
+
+// rollBackMountedCode takes back a mount of the source code, in which Python has written its bytecode.
+func (o *orders) rollBackMountedCode() {
+	files := maps.Clone(o.project.files)
+	o.replace("compose.yaml", "[./media:", "[./orders:/app/orders, ./media:")
+	o.replace("orders/__init__.py", "good", "bad")
+	o.must("deploy", "shop")
+	o.wantPage("/", "bad tea")
+
+	o.must("stack", "rollback", "shop")
+	o.wantPage("/", "good tea")
+	o.revert(files)
 }
 
 func newOrders(t *testing.T) *orders {

@@ -87,6 +87,17 @@ func IsWrittenByPrograms(name string, origin Origin) bool {
 	return caches.IsLog(name) || caches.MayBeDatabase(name) || (origin == Ignored && caches.IsInLogsOrCache(name))
 }
 
+// HasOnlySeedAndCaches reports whether a volume has got files, and all that tasks have changed is logs and caches.
+func (c Contents) HasOnlySeedAndCaches() bool {
+	for name, e := range c.Changed {
+		isDerived := e.Kind == Directory || caches.IsLog(name) || caches.IsInLogsOrCache(name)
+		if name == Top || !isDerived {
+			return false
+		}
+	}
+	return len(c.Sent) > 0
+}
+
 // Journals returns the files in which SQLite keeps the changes that it has not yet written to a database itself.
 func Journals(name string) []string { return []string{name + "-wal", name + "-journal"} }
 

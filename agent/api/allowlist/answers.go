@@ -129,7 +129,7 @@ const (
 		ForTasks OpenProblem:t =Reasons`
 
 	deployFields = `Stack Number CreatedAt User Commit Restores Found Applied Outcome Safe
-		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
+		Run{Phase Began Previous Undone Changes{Name} Stayed{Name} Protected}
 		Services{Once Spec{Name TaskTemplate{` + taskSpecFields + `}}}`
 
 	// A webhook's Failure never quotes its address or its receiver.

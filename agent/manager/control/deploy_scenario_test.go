@@ -216,6 +216,7 @@ func (w *world) showHistory() (lines []string) {
 			add("not undone", f.NotUndone)
 		}
 		add("undone", p.Undone...)
+		add("protected", d.Run.Protected...)
 		for _, s := range p.Stayed {
 			add(s.Name+" stays", s.Why)
 		}

@@ -170,7 +170,7 @@ func (c worldCluster) Volumes(_ context.Context, _ string, r state.VolumeRequest
 		answer.Volumes = []state.EngineVolume{{Name: "votes"}}
 	}
 
-	answer.Changed = r.Do == state.VolumesFindFile
+	answer.Changed = r.Do == state.VolumesFindData
 
 	v := c.w.store.View()
 	for _, id := range r.Tasks {

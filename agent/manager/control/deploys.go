@@ -29,6 +29,7 @@ func (r request) listDeploys() (any, error) {
 		if run := d.Run; run != nil { // without logins, earlier specs and logs
 			shown.Run = &state.DeployRun{
 				Phase: run.Phase, Began: run.Began, Previous: run.Previous, Undone: run.Undone, Stayed: run.Stayed,
+				Protected: run.Protected,
 			}
 			for _, c := range run.Changes {
 				c.Before, c.BeforeLogin = nil, ""

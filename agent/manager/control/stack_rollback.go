@@ -51,7 +51,7 @@ func writtenTargets(
 	ctx context.Context, c Cluster, v state.View, usage *state.Usage, s *state.Service,
 ) (targets []string) {
 	hasFiles := func(n *state.Node, req state.VolumeRequest) bool {
-		req.Do = state.VolumesFindFile
+		req.Do = state.VolumesFindData
 		answer, err := c.Volumes(ctx, n.ID, req)
 		return answer.Changed || err != nil
 	}

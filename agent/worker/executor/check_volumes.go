@@ -47,6 +47,18 @@ func (vv *volumeVersions) describeVolumes(ctx context.Context, names []string, f
 	return nil
 }
 
+// HasOnlySeedAndCaches reports whether a volume has started with files, and tasks have written only logs and caches
+// there, as Python does merely by running.
+func (e *Executor) HasOnlySeedAndCaches(ctx context.Context, name string) bool {
+	inv, err := e.versions.inventory(ctx)
+	if err != nil || inv.named(name) == nil {
+		return false
+	}
+
+	contents, err := e.versions.contents(ctx, inv, name)
+	return err == nil && contents.HasOnlySeedAndCaches()
+}
+
 // contents compares a volume with its record. Of a volume that has never had a seed, it lists only one entry.
 func (vv *volumeVersions) contents(ctx context.Context, inv *inventory, name string) (projectfiles.Contents, error) {
 	var record seed.Record

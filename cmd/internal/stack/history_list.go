@@ -285,6 +285,9 @@ func (r *deployRow) notes() reason.Message {
 		case len(stayed) > 0:
 			notes = append(notes, "differs in "+strings.Join(stayed, ", "))
 		}
+		if len(run.Protected) > 0 {
+			notes = append(notes, "its protections stay in "+strings.Join(run.Protected, ", "))
+		}
 	}
 	var parts []reason.Message
 	for _, note := range notes {

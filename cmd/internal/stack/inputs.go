@@ -100,8 +100,12 @@ func printInputs(p *command.Program, in *compose.Inputs) {
 	}
 
 	line := "Reading " + enumerate(in.Read)
-	if in.IsRecalled {
+	switch {
+	case len(in.Recalled) == 0:
+	case in.Recalled[0] == in.Read[0]: // the Compose files, which lead to the rest
 		line += " (remembered from the last deploy)"
+	default:
+		line += " (" + enumerate(in.Recalled) + " remembered from the last deploy)"
 	}
 	fmt.Fprintln(p.Err, output.OneLine(line))
 }
