@@ -92,16 +92,19 @@ const startSlack = 50 * time.Millisecond
 
 // inspectTasks implements state.VolumesInspectTasks.
 func (h sessionHandler) inspectTasks(ctx context.Context, req state.VolumeRequest) (state.VolumeAnswer, error) {
-	started, declared, err := h.volumes.FirstStart(ctx, req.Tasks)
-	answer := state.VolumeAnswer{Declared: declared}
-	if err != nil || started.IsZero() || len(req.Names)+len(req.Paths) == 0 {
+	first, err := h.volumes.FirstStart(ctx, req.Tasks)
+	answer := state.VolumeAnswer{Declared: first.Volumes}
+	if err != nil || first.Started.IsZero() || len(req.Names)+len(req.Paths) == 0 {
 		return answer, err
 	}
 
-	age := max(time.Since(started), req.Age) + startSlack
+	age := max(time.Since(first.Started), req.Age) + startSlack
 	answer.Changed, err = h.disk.HasChanged(ctx, req.Names, req.Paths, time.Now().Add(-age))
 	return answer, err
 }
+
+// creationSlack is the time within which a task's container follows a volume that was created for it.
+const creationSlack = 5 * time.Second
 
 // hasData implements state.VolumesFindData.
 func (h sessionHandler) hasData(ctx context.Context, req state.VolumeRequest) (bool, error) {
@@ -110,6 +113,12 @@ func (h sessionHandler) hasData(ctx context.Context, req state.VolumeRequest) (b
 	})
 	if len(names)+len(req.Paths) == 0 {
 		return false, nil
+	}
+
+	// What a volume had before its first task started has come from that task's image.
+	first, err := h.volumes.FirstStart(ctx, req.Tasks)
+	if err == nil && !first.Started.IsZero() && first.Created.Before(req.Created.Add(creationSlack)) {
+		return h.disk.HasChanged(ctx, names, req.Paths, first.Started.Add(-startSlack))
 	}
 	return h.disk.HasFiles(ctx, names, req.Paths)
 }

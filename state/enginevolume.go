@@ -60,8 +60,8 @@ const (
 	// VolumesInspectTasks asks for the VOLUMEs of the images of VolumeRequest.Tasks, and whether the files in Names and
 	// Paths have changed since the first of those tasks started.
 	VolumesInspectTasks = "inspect-tasks"
-	// VolumesFindData asks whether VolumeRequest.Names and Paths have a file that is neither from their seed
-	// nor a log or cache beside it. The answer is Changed.
+	// VolumesFindData asks whether VolumeRequest.Names and Paths have a file that is neither from their seed or
+	// image, nor a log or cache beside a seed. The answer is Changed.
 	VolumesFindData = "find-data"
 )
 
@@ -92,6 +92,8 @@ type VolumeRequest struct {
 	Paths []string `json:"Paths,omitempty"`
 	// Age makes VolumesInspectTasks look back at least that far. It is no time, because the nodes' clocks may differ.
 	Age time.Duration `json:"Age,omitempty"`
+	// Created is Volume.Created, if VolumesFindData is about a volume that may have been created for one of Tasks.
+	Created time.Time `json:"Created,omitzero"`
 }
 
 // VolumeAnswer is the result of a VolumeRequest.

@@ -155,3 +155,26 @@ func HasCopies(s *swarm.ServiceSpec) bool {
 	policy, err := state.ParseCopyPolicy(s.Labels)
 	return err == nil && policy.Active()
 }
+
+// Unmounted names the volumes and paths that a spec writes to, and that none of the next specs mounts.
+func Unmounted(present *swarm.ServiceSpec, next ...*swarm.ServiceSpec) (names []string) {
+	var mounted []state.Data
+	for _, spec := range next {
+		mounted = append(mounted, state.DataOf(spec, nil)...)
+	}
+
+	for _, d := range state.DataOf(present, nil) {
+		shows := func(o state.Data) bool {
+			return o.Volume == d.Volume && (o.Path == d.Path || state.IsWithin(d.Path, o.Path))
+		}
+
+		switch {
+		case !d.IsOwn() || d.ReadOnly || slices.ContainsFunc(mounted, shows):
+		case d.Volume != "":
+			names = append(names, "volume "+d.Volume)
+		default:
+			names = append(names, d.Path)
+		}
+	}
+	return names
+}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -144,6 +145,39 @@ func BoundAddresses(next, present *swarm.ServiceSpec) map[string]string {
 		}
 	}
 	return labels
+}
+
+// keepGuardValues keeps the present users, addresses and authentication service of the sites that had such a guard
+// before, too. The earlier ones may admit somebody who has been shut out since.
+func keepGuardValues(spec, present *swarm.ServiceSpec) (reasons []string) {
+	sites := state.SitesOf(spec.Labels)
+	for _, now := range state.SitesOf(present.Labels) {
+		i := indexOfRoute(sites, now)
+		if i < 0 {
+			continue
+		}
+
+		site := sites[i]
+		if site.Auth != "" {
+			site.Auth = cmp.Or(now.Auth, site.Auth)
+		}
+		if site.Allow != "" {
+			site.Allow = cmp.Or(now.Allow, site.Allow)
+		}
+		if site.AuthURL != "" && now.AuthURL != "" {
+			site.AuthURL, site.AuthHeaders = now.AuthURL, now.AuthHeaders
+		}
+
+		if site != sites[i] {
+			sites[i] = site
+			reasons = append(reasons, "keeps the present guards of "+now.Route())
+		}
+	}
+
+	if len(reasons) > 0 {
+		siteguard.SetSites(spec, sites)
+	}
+	return reasons
 }
 
 // keepPublic keeps the option public on the sites that were open before the swarm began to close such sites.

@@ -37,7 +37,6 @@ func (r Rollback) Plan() (plan api.RollbackPlan) {
 		}
 	}
 
-	var successors []string
 	for _, earlier := range r.Target.Services {
 		if s := r.Swarm.Services[earlier.Spec.Name]; s != nil {
 			spec, reasons := r.restore(earlier, s)
@@ -50,8 +49,9 @@ func (r Rollback) Plan() (plan api.RollbackPlan) {
 		case earlier.Once:
 			note(earlier.Spec.Name, "stays removed, because it would run again")
 		case successor != "":
+			plan.Specs = append(plan.Specs, withAliasesOf(&earlier.Spec, r.Swarm.Services[successor].Spec))
 			note(earlier.Spec.Name, "stays removed, because service "+successor+" has its newer data")
-			successors = append(successors, successor)
+			note(successor, "stays, and also answers to the names of "+earlier.Spec.Name)
 		default:
 			plan.Specs = append(plan.Specs, CloneSpec(earlier.Spec))
 		}
@@ -64,8 +64,6 @@ func (r Rollback) Plan() (plan api.RollbackPlan) {
 
 		switch {
 		case slices.ContainsFunc(plan.Specs, isRestored) || !r.isInLaterDeploy(name):
-		case slices.Contains(successors, name):
-			note(name, "stays, because the earlier image may be unable to read its volume")
 		case HasCopies(&s.Spec) && !slices.ContainsFunc(plan.Specs, sharesData):
 			note(name, "stays, so that its volumes keep their copies; `meshswarm service rm "+name+"` removes it")
 		default:
@@ -97,7 +95,7 @@ func (r Rollback) restore(earlier state.DeployedService, s *Service) (_ swarm.Se
 	}
 
 	reasons = slices.Concat(keepData(&spec, &present, written), r.Swarm.keepProtections(&spec, &present))
-	reasons = append(reasons, keepPublic(&spec, &present, r.OpenRoutes)...)
+	reasons = slices.Concat(reasons, keepGuardValues(&spec, &present), keepPublic(&spec, &present, r.OpenRoutes))
 	if r.Target.Level == 0 { // it may be from before the machines were closed
 		reasons = append(reasons, keepMachineName(&spec, &present)...)
 	}
@@ -167,4 +165,21 @@ func (r Rollback) successorOf(earlier *swarm.ServiceSpec) string {
 		}
 	}
 	return ""
+}
+
+// withAliasesOf returns a spec that the clients of an earlier service reach in their common networks.
+func withAliasesOf(earlier *swarm.ServiceSpec, spec swarm.ServiceSpec) swarm.ServiceSpec {
+	spec = CloneSpec(spec)
+	for i := range spec.TaskTemplate.Networks {
+		now := &spec.TaskTemplate.Networks[i]
+
+		for _, was := range earlier.TaskTemplate.Networks {
+			for _, alias := range was.Aliases {
+				if was.Target == now.Target && !slices.Contains(now.Aliases, alias) {
+					now.Aliases = append(now.Aliases, alias)
+				}
+			}
+		}
+	}
+	return spec
 }

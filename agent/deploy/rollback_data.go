@@ -33,7 +33,8 @@ func keepData(spec, present *swarm.ServiceSpec, written []string) (reasons []str
 		protected = append(protected, target)
 		if isMounted {
 			kept = append(kept, m)
-			reasons = append(reasons, fmt.Sprintf("keeps %s at %s, where tasks have written", describe(m), target))
+			reasons = append(reasons, fmt.Sprintf("keeps %s at %s, in place of the earlier files, because "+
+				"tasks may have written there", describe(m), target))
 		}
 	}
 
@@ -112,6 +113,9 @@ func describe(m mount.Mount) string {
 		return "its tmpfs"
 	case m.Source == "":
 		return "its unnamed volume"
+	}
+	if part := pointer.Value(m.VolumeOptions).Subpath; part != "" && state.ProjectPath(m) == "" {
+		return m.Source + "/" + part
 	}
 	return cmp.Or(state.ProjectPath(m), m.Source)
 }

@@ -130,6 +130,10 @@ func TestRollbackOfOneService(t *testing.T) {
 		"an opened machine":      {earlier: "a x", now: "a x" + machine},
 		"a spec from before":     {earlier: "a x", now: "a x" + machine, isFromRelease: true, want: "a x" + machine},
 		"a site that was opened": {earlier: "a x" + site + "b.test/api:80", now: "a x" + site + "b.test/api:80,public"},
+		"a revoked user": {
+			earlier: "a x" + site + "b.test:80,auth=all", now: "a x" + site + "b.test:80,auth=fewer",
+			want: "a x" + site + "b.test:80,auth=fewer",
+		},
 		"one that was open before": {
 			earlier: "a x" + site + "a.test/api:80", now: "a x" + site + "a.test/api:80,public",
 			want: "a x" + site + "a.test/api:80,public",
@@ -171,14 +175,28 @@ func TestRollbackRemovesLaterServices(t *testing.T) {
 
 func TestRollbackKeepsUpgradedDatabase(t *testing.T) {
 	renamed := rollbackCase{earlier: "a x; db pg:16 v:/d", now: "a x; db17 pg:17 w:/d", written: "/d"}.plan()
-	if len(renamed.Specs) != 1 || renamed.Remove != nil || len(renamed.Stayed) != 2 {
+	if len(renamed.Specs) != 2 || renamed.Remove != nil || len(renamed.Stayed) != 2 {
 		t.Errorf("under another name, the plan removes %q and names %v", renamed.Remove, renamed.Stayed)
 	}
 
 	earlier, present := specOf("a pg:16 v:/d"), specOf("a pg:17 v:/d")
+	earlier.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "back", Aliases: []string{"db"}}}
+	present.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "back", Aliases: []string{"db17"}}}
+	if got := withAliasesOf(earlier, *present).TaskTemplate.Networks[0].Aliases; len(got) != 2 {
+		t.Errorf("the earlier clients cannot reach a successor with the aliases %q", got)
+	}
+
 	present.TaskTemplate.ContainerSpec.Mounts[0].VolumeOptions = &mount.VolumeOptions{Subpath: "17"}
 	if !hasOutgrown(earlier, present, []string{"/d"}, false) {
 		t.Error("in another part of its volume, the database returns to the earlier image")
+	}
+}
+
+func TestUnmounted(t *testing.T) {
+	present := specOf("a x v:/v w:/w /srv/a/up:/up /srv/b:/b /srv/c:/c:ro")
+	got := Unmounted(present, specOf("a x /srv/a:/app"), specOf("b x w:/w:ro"))
+	if want := []string{"volume v", "/srv/b"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -149,7 +149,7 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 			if len(kept) > 0 {
 				r.noteProtected(c.Name)
 			}
-			for _, what := range append(kept, leftVolumes(&spec, &s.Spec)...) {
+			for _, what := range append(kept, leftMounts(&spec, &s.Spec)...) {
 				r.note("note: service %s %s", c.Name, what)
 			}
 		}
@@ -159,6 +159,7 @@ func (r *run) earlierSpecs() map[string]*swarm.ServiceSpec {
 	r.keepGuards(earlier)
 	for _, c := range r.Changes {
 		if spec := earlier[c.Name]; spec != nil && hasMoreGuards(spec, c.Before) {
+			r.note("note: service %s keeps the present guards of its sites", c.Name)
 			r.noteProtected(c.Name)
 		}
 	}
@@ -199,12 +200,10 @@ func (r *run) keepInUndo(spec, present *swarm.ServiceSpec) (reasons []string) {
 	return append(reasons, r.sw.keepProtections(spec, present)...)
 }
 
-// leftVolumes names the volumes that a failed deploy has added, and that the earlier spec lacks.
-func leftVolumes(spec, present *swarm.ServiceSpec) (notes []string) {
-	for _, volume := range state.LocalVolumes(present.TaskTemplate.ContainerSpec) {
-		if !slices.Contains(state.LocalVolumes(spec.TaskTemplate.ContainerSpec), volume) {
-			notes = append(notes, "no longer mounts volume "+volume+", which keeps whatever was written there")
-		}
+// leftMounts names the data that a failed deploy has added, and that the earlier spec lacks.
+func leftMounts(spec, present *swarm.ServiceSpec) (notes []string) {
+	for _, name := range Unmounted(present, spec) {
+		notes = append(notes, "no longer mounts "+name+", which keeps whatever was written there")
 	}
 	return notes
 }

@@ -56,6 +56,7 @@ func TestBrokenVersions(t *testing.T) {
 	o.wantPage("/", "good tea")
 	o.must("deploy", "shop")
 	o.rollBackMountedCode()
+	o.rollBackWrongVolume()
 
 	for _, b := range breakages {
 		specs, files := o.specs(), maps.Clone(o.project.files)
@@ -87,6 +88,21 @@ func (o *orders) rollBackMountedCode() {
 	o.replace("orders/__init__.py", "good", "bad")
 	o.must("deploy", "shop")
 	o.wantPage("/", "bad tea")
+
+	o.must("stack", "rollback", "shop")
+	o.wantPage("/", "good tea")
+	o.revert(files)
+}
+
+// rollBackWrongVolume takes back a volume in the place of ./media, which has only what the image has put there.
+func (o *orders) rollBackWrongVolume() {
+	files := maps.Clone(o.project.files)
+	o.replace("compose.yaml", "[./media:", "[wrong:")
+	o.replace("compose.yaml", "\n  data:\n", "\n  data:\n  wrong:\n")
+	o.replace("orders/urls.py", `order_by("id")`, "none()")
+	if out := o.must("deploy", "shop"); !strings.Contains(out, "the last mount of volume shop_media") {
+		o.t.Error("the deploy does not say that it leaves the uploads behind")
+	}
 
 	o.must("stack", "rollback", "shop")
 	o.wantPage("/", "good tea")

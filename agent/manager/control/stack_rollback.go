@@ -57,8 +57,7 @@ func writtenTargets(
 	}
 	isWritten := func(volume string) bool {
 		return slices.ContainsFunc(usage.Named(volume), func(h state.Holding) bool {
-			req := state.VolumeRequest{Names: []string{volume}}
-			return h.Volume == nil || (mayBeWritten(ctx, c, h.Node, volume) && hasFiles(h.Node, req))
+			return h.Volume == nil || (mayBeWritten(ctx, c, h.Node, volume) && hasFiles(h.Node, aboutVolume(v, h)))
 		})
 	}
 
@@ -83,6 +82,26 @@ func writtenTargets(
 
 	slices.Sort(targets)
 	return slices.Compact(targets)
+}
+
+// aboutVolume returns the request for state.VolumesFindData. For a volume that was created for a task, it has the tasks
+// of that service which have mounted it.
+func aboutVolume(v state.View, h state.Holding) state.VolumeRequest {
+	req := state.VolumeRequest{Names: []string{h.Volume.Name}}
+	s := v.ServiceByName(h.Volume.Service)
+	if s == nil {
+		return req
+	}
+
+	req.Created = h.Volume.Created
+	for _, t := range v.TasksByService(s.ID) {
+		revision := v.Revision(t.ServiceID, t.SpecVersion)
+		mountsIt := revision != nil && slices.Contains(state.LocalVolumes(revision.Spec.ContainerSpec), h.Volume.Name)
+		if mountsIt && t.NodeID == h.Node.ID && t.Status.ContainerStatus != nil {
+			req.Tasks = append(req.Tasks, t.ID)
+		}
+	}
+	return req
 }
 
 // hasWriter reports whether any service can write to a named volume.

@@ -7,32 +7,46 @@ import (
 	"time"
 )
 
-// FirstStart returns when the first container of some tasks has started, and the VOLUMEs of their images. It fails if a
-// container is gone. The time is zero if none has started.
-func (e *Executor) FirstStart(ctx context.Context, taskIDs []string) (first time.Time, declared []string, _ error) {
+// Starts describes the containers of some tasks.
+type Starts struct {
+	// Created and Started are the earliest of those times. Started is zero if none has started.
+	Created, Started time.Time
+	// Volumes has the VOLUMEs of their images.
+	Volumes []string
+}
+
+// FirstStart describes the containers of some tasks. It fails if one is gone.
+func (e *Executor) FirstStart(ctx context.Context, taskIDs []string) (first Starts, _ error) {
 	for _, id := range taskIDs {
 		found, err := e.containers.ofTask(ctx, id)
 		if err != nil {
-			return first, nil, err
+			return Starts{}, err
 		}
-
-		started, err := time.Parse(time.RFC3339Nano, found.State.StartedAt)
-		hasStarted := err == nil && started.Unix() > 0
-		if hasStarted && (first.IsZero() || started.Before(first)) {
-			first = started
-		}
+		first.Created = earlierOf(first.Created, found.Created)
+		first.Started = earlierOf(first.Started, found.State.StartedAt)
 
 		image, err := e.engine.api.ImageInspect(ctx, found.Image)
 		if err != nil {
-			return first, nil, wrap("inspect image", err)
+			return Starts{}, wrap("inspect image", err)
 		}
 		if image.Config != nil {
 			for at := range image.Config.Volumes {
-				declared = append(declared, path.Join("/", at))
+				first.Volumes = append(first.Volumes, path.Join("/", at))
 			}
 		}
 	}
 
-	slices.Sort(declared)
-	return first, slices.Compact(declared), nil
+	slices.Sort(first.Volumes)
+	first.Volumes = slices.Compact(first.Volumes)
+	return first, nil
+}
+
+// earlierOf returns the earlier of a time and one from an engine, ignoring those that are not set.
+func earlierOf(t time.Time, text string) time.Time {
+	other, err := time.Parse(time.RFC3339Nano, text)
+	isSet := err == nil && other.Unix() > 0
+	if isSet && (t.IsZero() || other.Before(t)) {
+		return other
+	}
+	return t
 }

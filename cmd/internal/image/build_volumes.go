@@ -2,6 +2,7 @@ package image
 
 import (
 	"bytes"
+	"cmp"
 	"os"
 	"path"
 	"path/filepath"
@@ -17,7 +18,7 @@ import (
 func OwnVolumes(b *compose.Build) (paths []string) {
 	text := []byte(b.Inline)
 	if b.Inline == "" {
-		file := b.Dockerfile
+		file := cmp.Or(b.Dockerfile, "Dockerfile")
 		if !filepath.IsAbs(file) {
 			file = filepath.Join(b.Context, file)
 		}

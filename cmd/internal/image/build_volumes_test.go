@@ -21,7 +21,7 @@ func TestOwnVolumes(t *testing.T) {
 		build compose.Build
 		want  []string
 	}{
-		"a file":         {compose.Build{Context: dir, Dockerfile: "Dockerfile"}, all},
+		"a file":         {compose.Build{Context: dir}, all},
 		"inline":         {compose.Build{Inline: text}, all},
 		"a missing file": {compose.Build{Context: dir, Dockerfile: "other"}, nil},
 	} {

@@ -71,10 +71,9 @@ func (plan *stackPlan) losses() []loss {
 			others = append(others, loss{what: "the replication of the volumes of service " + s.Spec.Name,
 				remedy: "give the service x-copies"})
 		}
-		for _, volume := range plan.leftVolumes(&s.Spec) {
-			what := fmt.Sprintf("the last mount of volume %s, so service %s no longer sees its files", volume,
-				s.Spec.Name)
-			others = append(others, loss{what: what, remedy: "mount the volume again"})
+		for _, name := range plan.unmounted(&s.Spec) {
+			what := fmt.Sprintf("the last mount of %s, so service %s no longer sees any files there", name, s.Spec.Name)
+			others = append(others, loss{what: what, remedy: "mount that again"})
 		}
 		if plan.endsEgressList(&s.Spec) {
 			others = append(others, loss{what: "the egress list of service " + s.Spec.Name,
@@ -95,21 +94,19 @@ func (plan *stackPlan) sites() (before, after []sitespec.Site) {
 	return before, after
 }
 
-// leftVolumes returns the volumes that an updated service writes to now, and that none mounts after the deploy.
-func (plan *stackPlan) leftVolumes(have *swarm.ServiceSpec) (volumes []string) {
-	if plan.service(have.Name) == nil {
+// unmounted names the data that a service writes to now, and that none mounts afterwards. It leaves out the services
+// that the user has taken out of the files.
+func (plan *stackPlan) unmounted(have *swarm.ServiceSpec) []string {
+	isRolledBack := plan.restores != nil && plan.removes(have.Name)
+	if plan.service(have.Name) == nil && !isRolledBack {
 		return nil
 	}
 
-	for _, d := range state.DataOf(have, nil) {
-		mountsIt := func(w state.DeployedService) bool {
-			return slices.Contains(state.LocalVolumes(w.Spec.TaskTemplate.ContainerSpec), d.Volume)
-		}
-		if d.Volume != "" && d.IsOwn() && !d.ReadOnly && !slices.ContainsFunc(plan.wanted, mountsIt) {
-			volumes = append(volumes, d.Volume)
-		}
+	var next []*swarm.ServiceSpec
+	for i := range plan.wanted {
+		next = append(next, &plan.wanted[i].Spec)
 	}
-	return volumes
+	return deploy.Unmounted(have, next...)
 }
 
 // endsEgressList reports whether an existing service has an egress list, and stays without one.
