@@ -40,6 +40,8 @@ services:
     image: %[1]s/acme/cache:%[5]s
     secrets: [token]
     configs: [{source: settings, target: /app/settings}]
+    # During an outage, no other node could get an image that only the worker has pulled.
+    deploy: {update_config: {monitor: 100ms}, placement: {constraints: [node.role==worker]}}
   site:
     <<: *app
     image: %[1]s/acme/base:%[6]s
