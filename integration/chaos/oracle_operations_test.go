@@ -210,9 +210,15 @@ func (o *oracle) clearObstacles() {
 	}
 }
 
+// settle deploys the project, and leaves nothing in the way of the next deploy. An outage may have hidden an obstacle.
+func (o *oracle) settle() {
+	o.deploy()
+	o.clearObstacles()
+}
+
 // breakSite gives the service with the uploads a pulled image that crashes before it writes anything.
 func (o *oracle) breakSite() {
-	o.deploy()
+	o.settle()
 
 	o.siteTag = "broken"
 	o.deployCrashing("")
@@ -230,7 +236,7 @@ func (o *oracle) nameOtherFiles() {
 // deployStaging builds other code under the tag of api. Not even a deploy that builds nothing may take it.
 func (o *oracle) deployStaging() {
 	const code = "api/src/main"
-	o.deploy()
+	o.settle()
 
 	own, branch := o.project.files[code], o.newValue("branch")
 	o.project.commit(code, branch)
@@ -266,7 +272,7 @@ func (o *oracle) breakByHand() {
 
 // rollBack takes back a deploy of other code, files and variables. An upload since then has to stay.
 func (o *oracle) rollBack() {
-	o.deploy()
+	o.settle()
 	specs, sights, overlay := o.specs(), o.sights, o.overlay
 
 	o.edit("web/src/main", "api/src/main", "conf/main", "settings")
