@@ -44,6 +44,7 @@ func TestVolumeWithBoundDevice(t *testing.T) {
 		"backup.key":   "correct horse battery",
 		"outside.conf": "key=" + strings.Repeat("A", 43) + "=\ndirectory=" + t.TempDir() + "\n",
 	})
+	l.OnEngine(t, "volume", "rm", "--force", "crm_data") // one from an earlier run has another device
 	l.deploy(t, "--wait crm", fmt.Sprintf(boundVault, data))
 	l.exec(t, "crm_vault", "sh", "-c", "echo secrets >/data/db")
 
@@ -66,4 +67,6 @@ func TestVolumeWithBoundDevice(t *testing.T) {
 	if got := l.exec(t, "crm_vault", "busybox", "grep", ".", "/data/db"); got != "secrets" {
 		t.Errorf("after the restore, the service has %q, want its secrets", got)
 	}
+
+	l.On(t, 1, "volume", "snapshot", data) // that of the stop fails if the directory is moved during it
 }
