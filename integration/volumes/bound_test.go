@@ -68,5 +68,5 @@ func TestVolumeWithBoundDevice(t *testing.T) {
 		t.Errorf("after the restore, the service has %q, want its secrets", got)
 	}
 
-	l.On(t, 1, "volume", "snapshot", data) // that of the stop fails if the directory is moved during it
+	l.On(t, 1, "volume", "snapshot", data) // the stop's snapshot fails if the rename interrupts it
 }
