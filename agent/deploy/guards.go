@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -102,7 +103,7 @@ func withGuards(site, newer sitespec.Site) sitespec.Site {
 			Cert: site.Cert, Key: site.Key, Default: site.Default}
 	}
 	site.Auth = cmp.Or(newer.Auth, site.Auth)
-	site.Allow = cmp.Or(newer.Allow, site.Allow)
+	site.Allow = allowedByBoth(site.Allow, newer.Allow)
 	if newer.AuthURL != "" {
 		site.AuthURL, site.AuthHeaders = newer.AuthURL, newer.AuthHeaders
 	}
@@ -112,4 +113,26 @@ func withGuards(site, newer sitespec.Site) sitespec.Site {
 		site.HSTS = newer.HSTS
 	}
 	return site
+}
+
+// allowedByBoth returns the subnets that two values of allow both admit. If they have none in common, it returns the
+// newer value, because an empty one would admit everybody.
+func allowedByBoth(earlier, newer sitespec.Lines) sitespec.Lines {
+	var both []string
+	for _, was := range earlier.List() {
+		for _, is := range newer.List() {
+			a, _ := netip.ParsePrefix(was)
+			b, _ := netip.ParsePrefix(is)
+
+			narrower := was
+			if b.Bits() > a.Bits() {
+				narrower = is
+			}
+			if a.Overlaps(b) && !slices.Contains(both, narrower) {
+				both = append(both, narrower)
+			}
+		}
+	}
+
+	return cmp.Or(sitespec.Lines(strings.Join(both, "\n")), newer, earlier)
 }

@@ -147,8 +147,8 @@ func BoundAddresses(next, present *swarm.ServiceSpec) map[string]string {
 	return labels
 }
 
-// keepGuardValues keeps the present users, addresses and authentication service of the sites that had such a guard
-// before, too. The earlier ones may admit somebody who has been shut out since.
+// keepGuardValues keeps the present users and authentication service of the sites that had such a guard before, too,
+// and the addresses that both specs allow. The earlier ones may admit somebody who has been shut out since.
 func keepGuardValues(spec, present *swarm.ServiceSpec) (reasons []string) {
 	sites := state.SitesOf(spec.Labels)
 	for _, now := range state.SitesOf(present.Labels) {
@@ -162,7 +162,7 @@ func keepGuardValues(spec, present *swarm.ServiceSpec) (reasons []string) {
 			site.Auth = cmp.Or(now.Auth, site.Auth)
 		}
 		if site.Allow != "" {
-			site.Allow = cmp.Or(now.Allow, site.Allow)
+			site.Allow = allowedByBoth(site.Allow, now.Allow)
 		}
 		if site.AuthURL != "" && now.AuthURL != "" {
 			site.AuthURL, site.AuthHeaders = now.AuthURL, now.AuthHeaders

@@ -130,6 +130,15 @@ func TestRollbackOfOneService(t *testing.T) {
 		"an opened machine":      {earlier: "a x", now: "a x" + machine},
 		"a spec from before":     {earlier: "a x", now: "a x" + machine, isFromRelease: true, want: "a x" + machine},
 		"a site that was opened": {earlier: "a x" + site + "b.test/api:80", now: "a x" + site + "b.test/api:80,public"},
+		"a widened subnet": {
+			earlier: "a x" + site + "b.test:80,allow=10.1.0.0/16,allow=10.2.0.0/16",
+			now:     "a x" + site + "b.test:80,allow=0.0.0.0/0",
+		},
+		"a narrowed subnet": {
+			earlier: "a x" + site + "b.test:80,allow=10.0.0.0/8",
+			now:     "a x" + site + "b.test:80,allow=10.1.0.0/16,allow=192.0.2.0/24",
+			want:    "a x" + site + "b.test:80,allow=10.1.0.0/16",
+		},
 		"a revoked user": {
 			earlier: "a x" + site + "b.test:80,auth=all", now: "a x" + site + "b.test:80,auth=fewer",
 			want: "a x" + site + "b.test:80,auth=fewer",
