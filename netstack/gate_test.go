@@ -21,12 +21,12 @@ func setGate(gates *gate.Set, closed bool, route func()) {
 
 func awaitCause(t *testing.T, gates *gate.Set, cause string) {
 	t.Helper()
-	polltest.Until(t, "a use by "+cause, func() bool { return strings.Contains(gates.Usage()["web"], cause) })
+	polltest.Until(t, "a use by "+cause, func() bool { return strings.Contains(causesOf(gates)["web"], cause) })
 }
 
 func awaitUnused(t *testing.T, gates *gate.Set) {
 	t.Helper()
-	polltest.Until(t, "no use", func() bool { return len(gates.Usage()) == 0 })
+	polltest.Until(t, "no use", func() bool { return len(causesOf(gates)) == 0 })
 }
 
 // sleepingPort publishes a port of a sleeping service. wake gives it a task, and sleep takes that away again.
@@ -61,7 +61,7 @@ func TestClientOfAPortWaitsAtTheGate(t *testing.T) {
 	if task, _ := who(t, c); task != "10.1.0.10" {
 		t.Errorf("the client gets a greeting from %s", task)
 	}
-	if len(gates.Usage()) == 0 {
+	if len(causesOf(gates)) == 0 {
 		t.Error("an open connection is no use")
 	}
 
@@ -83,7 +83,7 @@ func TestDatagramWaitsAtTheGate(t *testing.T) {
 	if n, err := c.Read(answer); err != nil || !strings.HasSuffix(string(answer[:n]), " once") {
 		t.Fatalf("the answer is %q, %v", answer[:n], err)
 	}
-	if len(gates.Usage()) == 0 {
+	if len(causesOf(gates)) == 0 {
 		t.Error("a flow is no use")
 	}
 
@@ -108,7 +108,7 @@ func TestClientOfAVIPWaitsAtTheGate(t *testing.T) {
 	v := atVIP(vip4, 80)
 	sibling.send(netstacktest.Segment(at(vip4, 4, 4000), v, 1, 0, packet.SYN, nil))
 	sibling.recv() // its reset
-	if len(gates.Usage()) > 0 {
+	if len(causesOf(gates)) > 0 {
 		t.Error("the stack's own task counts")
 	}
 
@@ -135,10 +135,16 @@ func TestClientOfAVIPWaitsAtTheGate(t *testing.T) {
 		t.Errorf("the server gets packets from %v, want %v", sources, want)
 	}
 	polltest.Until(t, "no packet waits", func() bool { return n.held.size.Load() == 0 })
-	if len(gates.Usage()) == 0 {
+	if len(causesOf(gates)) == 0 {
 		t.Error("flows are no use")
 	}
 
 	route() // ends the flows
 	awaitUnused(t, gates)
+}
+
+// causesOf returns the causes of a node's clients, by service.
+func causesOf(gates *gate.Set) map[string]string {
+	causes, _ := gates.Usage()
+	return causes
 }

@@ -24,6 +24,9 @@ var unreleased = map[string]string{
 	"deploy Run.Listed.OwnVolumes": "agent/manager/control drops it without feature.WaysBack",
 	"deploy Run.Listed.Code":       "agent/manager/control drops it without feature.WaysBack",
 
+	"service Sleep.Memory": "sched/sleep sets it with feature.SleepMemory",
+	"service Sleep.Node":   "sched/sleep sets it with feature.SleepMemory",
+
 	"cluster Backups.Upgraded":  "agent/manager sets it together with feature.AllPaths",
 	"node MachinePaths.Counted": "agent/node/facts reports it with feature.AllPaths",
 	"node MachinePaths.Shared":  "agent/node/facts reports it with feature.AllPaths",

@@ -25,6 +25,11 @@ type Sleep struct {
 	// a client. Both are empty if the stack has not slept since it was last stopped.
 	Woken time.Time `json:"Woken,omitzero"`
 	Cause string    `json:"Cause,omitempty"`
+	// Memory is the most that one of the service's tasks used before the stack last fell asleep, in bytes; 0 if that is
+	// not known.
+	Memory int64 `json:"Memory,omitempty"`
+	// Node is where the service's only task found room when the stack last woke up. The scheduler prefers it.
+	Node string `json:"Node,omitempty"`
 }
 
 // SleepPhase is a phase in which the nodes make a service's new clients wait.

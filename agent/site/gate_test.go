@@ -25,7 +25,7 @@ func (n *node) wake(service, url string, headers ...string) <-chan string {
 	n.t.Helper()
 	answer := make(chan string, 1)
 	go func() { answer <- n.do("POST", url, strings.NewReader("body"), headers...) }()
-	polltest.Within(n.t, patience, "the request waits", func() bool { return n.cfg.Gates.Usage()[service] != "" })
+	polltest.Within(n.t, patience, "the request waits", func() bool { return n.usage()[service] != "" })
 	return answer
 }
 
@@ -36,7 +36,7 @@ func TestRequestWakesItsService(t *testing.T) {
 	n.sleep("s")
 
 	answer := n.wake("s", "https://a.test/?token=secret")
-	if got, want := n.cfg.Gates.Usage()["s"], "a request to a.test from 127.0.0.1"; got != want {
+	if got, want := n.usage()["s"], "a request to a.test from 127.0.0.1"; got != want {
 		t.Errorf("the cause is %q, want %q", got, want)
 	}
 
@@ -82,7 +82,7 @@ func TestWhatTheNodeAnswersWakesNothing(t *testing.T) {
 	if got := n.do("GET", "https://a.test/", nil); !strings.HasPrefix(got, "503") {
 		t.Errorf("the stack's own task gets %s", got)
 	}
-	if usage := n.cfg.Gates.Usage(); len(usage) > 0 {
+	if usage := n.usage(); len(usage) > 0 {
 		t.Errorf("the usage is %q", usage)
 	}
 }
@@ -101,4 +101,10 @@ func TestRequestWakesItsAuthenticationService(t *testing.T) {
 	if got := <-answer; got != "200 t / body" {
 		t.Error(got)
 	}
+}
+
+// usage returns the causes of the node's clients, by service.
+func (n *node) usage() map[string]string {
+	causes, _ := n.cfg.Gates.Usage()
+	return causes
 }

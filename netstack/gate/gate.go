@@ -12,6 +12,9 @@ const (
 	Patience = 3 * time.Minute
 	// MaxWaiting limits the clients that wait at one gate.
 	MaxWaiting = 1024
+	// Linger is how long a service is in use after its last client has left, because the next request of a page or of a
+	// script follows soon. After that it is idle.
+	Linger = 5 * time.Second
 )
 
 // The errors of Gate.Wait, besides that of its context.
@@ -25,7 +28,7 @@ var (
 type Spec struct {
 	// Stack is the service's stack, whose own tasks bypass the gate.
 	Stack string
-	// Idle is how long the service counts as used after its last client has left. With 0, no use is reported.
+	// Idle is how long the service stays in the report after its last client has left. With 0, it is never there.
 	Idle time.Duration
 	// Closed makes new clients wait. Since tells one closure from the next. If Limit is not 0, the gate opens by itself
 	// after that time, so that a node without a leader serves again.
@@ -34,7 +37,7 @@ type Spec struct {
 	Limit  time.Duration
 }
 
-// Cause describes a client, in words that continue "woken by". It is called only for the first one after an idle time.
+// Cause describes a client, in words that continue "woken by". It is called only for the first one after a pause.
 // A client whose Cause is nil keeps a stack awake, but does not wake it.
 type Cause func() string
 
@@ -47,11 +50,10 @@ type Gate struct {
 	spec    Spec
 	opened  chan struct{} // nil while the gate is open; closed when it opens
 	waiting int
-	clients int       // also those that wait
-	left    time.Time // when the last one left
-	used    bool      // it is in the set's report
-	cause   string
-	idle    *time.Timer // runs while used is set
+	clients int         // also those that wait
+	left    time.Time   // when the last one left
+	use     *use        // as in the set's report; nil if it is not there
+	idle    *time.Timer // runs until the next change of use
 }
 
 // Enter counts a client until Leave is called, and reports whether the gate is open. If it is not, the client has to
@@ -81,8 +83,8 @@ func (g *Gate) Leave() {
 		return
 	}
 	g.left = time.Now()
-	if g.used && g.idle == nil {
-		g.idle = time.AfterFunc(g.spec.Idle, g.checkIdle)
+	if g.use != nil && g.idle == nil {
+		g.idle = time.AfterFunc(min(Linger, g.spec.Idle), g.checkIdle)
 	}
 }
 
@@ -140,21 +142,23 @@ func (g *Gate) endWait() {
 	g.waiting--
 }
 
-// reportLocked reports a use, unless the set already has it.
+// reportLocked reports a client, unless the set already has one.
 func (g *Gate) reportLocked(cause Cause) {
-	isNews := !g.used || (g.cause == "" && cause != nil)
+	isNews := g.use == nil || g.use.isIdle() || (g.use.cause == "" && cause != nil)
 	if !isNews || g.spec.Idle == 0 {
 		return
 	}
 
-	g.used = true
+	g.stopTimerLocked()
+	g.use = &use{}
 	if cause != nil {
-		g.cause = cause()
+		g.use.cause = cause()
 	}
-	g.set.report(g, g.cause)
+	g.set.report(g, *g.use)
 }
 
-// checkIdle withdraws the report if the idle time has passed. Clients that come and go do not move the timer.
+// checkIdle reports that the service is idle, and later withdraws the report. Clients that come and go without a pause
+// do not move the timer.
 func (g *Gate) checkIdle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -162,20 +166,29 @@ func (g *Gate) checkIdle() {
 }
 
 func (g *Gate) checkIdleLocked() {
+	g.stopTimerLocked()
+	if g.use == nil || (g.clients > 0 && g.spec.Idle > 0) {
+		return // Leave starts the timer again
+	}
+
+	switch pause, linger := time.Since(g.left), min(Linger, g.spec.Idle); {
+	case pause < linger:
+		g.idle = time.AfterFunc(linger-pause, g.checkIdle)
+	case pause < g.spec.Idle && !g.spec.isAsleep():
+		g.idle = time.AfterFunc(g.spec.Idle-pause, g.checkIdle)
+		g.use = &use{idleSince: g.left}
+		g.set.report(g, *g.use)
+	default:
+		g.use = nil
+		g.set.withdraw(g)
+	}
+}
+
+func (g *Gate) stopTimerLocked() {
 	if g.idle != nil {
 		g.idle.Stop()
 		g.idle = nil
 	}
-	if !g.used || (g.clients > 0 && g.spec.Idle > 0) {
-		return // Leave starts the timer again
-	}
-
-	if rest := g.spec.Idle - time.Since(g.left); rest > 0 {
-		g.idle = time.AfterFunc(rest, g.checkIdle)
-		return
-	}
-	g.used, g.cause = false, ""
-	g.set.withdraw(g)
 }
 
 // follow takes a new spec, and closes the gate if that says so. It does not open the gate.
@@ -185,7 +198,7 @@ func (g *Gate) follow(spec Spec) {
 
 	last := g.spec
 	g.spec = spec
-	if spec.Idle != last.Idle {
+	if spec.Idle != last.Idle || spec.isAsleep() != last.isAsleep() {
 		g.checkIdleLocked()
 		if g.clients > 0 {
 			g.reportLocked(nil)
@@ -202,6 +215,8 @@ func (g *Gate) follow(spec Spec) {
 		time.AfterFunc(spec.Limit, func() { g.openIf(spec.closesLike) })
 	}
 }
+
+func (s Spec) isAsleep() bool { return s.Closed && s.Limit == 0 }
 
 // closesLike reports whether both specs describe the same closure.
 func (s Spec) closesLike(other Spec) bool {

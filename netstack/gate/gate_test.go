@@ -62,8 +62,20 @@ func (f fixture) wantUsage(cause ...string) {
 	for _, c := range cause {
 		want["web"] = c
 	}
-	if got := f.Usage(); !maps.Equal(got, want) {
+	if got, _ := f.Usage(); !maps.Equal(got, want) {
 		f.t.Errorf("the usage is %q, want %q", got, want)
+	}
+}
+
+// wantIdle checks for how long web has been idle; 0 if it is not.
+func (f fixture) wantIdle(want time.Duration) {
+	f.t.Helper()
+	var got time.Duration
+	if _, idle := f.Usage(); len(idle) > 0 {
+		got = time.Since(idle["web"])
+	}
+	if got != want {
+		f.t.Errorf("it is idle for %v, want %v", got, want)
 	}
 }
 
@@ -94,21 +106,55 @@ func TestUsage(t *testing.T) {
 		f.wantUsage("first")
 
 		f.web().Leave()
-		f.after(idle / 2)
+		f.after(Linger / 2)
 		<-f.Changed()
 		f.web().Enter(because("second"))
 		f.web().Leave()
-		f.after(idle - time.Second)
+		f.after(Linger - time.Second)
 		f.wantUsage("first")
+		f.wantIdle(0)
 		if len(f.Changed()) > 0 {
 			f.t.Error("a further client is reported")
 		}
+
+		f.after(idle - Linger)
+		f.wantUsage("")
+		f.wantIdle(idle - time.Second)
+		<-f.Changed()
 
 		f.after(time.Second)
 		f.wantUsage()
 		if len(f.Changed()) == 0 {
 			f.t.Error("the end is not reported")
 		}
+	})
+	run(t, "is no longer idle at the next client", awake, func(f fixture) {
+		f.web().Enter(because("first"))
+		f.web().Leave()
+		f.after(Linger)
+		f.wantIdle(Linger)
+
+		f.web().Enter(because("second"))
+		f.wantUsage("second")
+		f.wantIdle(0)
+
+		f.web().Leave()
+		f.after(Linger)
+		f.wantIdle(Linger)
+	})
+	run(t, "of an idle service ends when it falls asleep", awake, func(f fixture) {
+		f.web().Enter(because("first"))
+		f.web().Leave()
+		f.after(Linger)
+		f.apply(asleep)
+		f.wantUsage()
+	})
+	run(t, "of a sleeping service ends soon after its client has given up", asleep, func(f fixture) {
+		f.web().Enter(because("first"))
+		f.web().Leave()
+		f.wantUsage("first")
+		f.after(Linger)
+		f.wantUsage()
 	})
 	run(t, "gets the first cause", awake, func(f fixture) {
 		f.web().Enter(nil)

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
@@ -17,9 +18,17 @@ type Set struct {
 	retiring sync.Once
 
 	mu sync.Mutex
-	// used has the causes of the gates in use. A gate that has left the table stays until its idle time has passed.
-	used map[*Gate]string
+	// used has the gates that have had a client. A gate that has left the table stays until its idle time has passed.
+	used map[*Gate]use
 }
+
+// use has either the Cause of a gate's present clients, which may be empty, or the time when the last one left.
+type use struct {
+	cause     string
+	idleSince time.Time
+}
+
+func (u use) isIdle() bool { return !u.idleSince.IsZero() }
 
 // table is immutable.
 type table struct {
@@ -34,7 +43,7 @@ type entry struct {
 
 // NewSet returns a Set without gates.
 func NewSet() *Set {
-	return &Set{changed: make(chan struct{}, 1), replaced: make(chan struct{}), used: map[*Gate]string{}}
+	return &Set{changed: make(chan struct{}, 1), replaced: make(chan struct{}), used: map[*Gate]use{}}
 }
 
 // Apply gives each service in specs a gate, and removes the others. members has the stacks of tasks, by their
@@ -58,7 +67,7 @@ func (s *Set) Apply(specs map[string]Spec, members map[netip.Addr]string, route 
 		g.follow(spec)
 		next.gates[service] = entry{g, spec.Stack}
 
-		if isAsleep := spec.Closed && spec.Limit == 0; isFirst && !isAsleep {
+		if isFirst && !spec.isAsleep() {
 			g.Enter(nil)
 			g.Leave()
 		}
@@ -101,16 +110,26 @@ func (s *Set) Of(service string, task netip.Addr) *Gate {
 	return e.Gate
 }
 
-// Usage returns the services that are in use, each with the Cause of its first client, which may be empty.
-func (s *Set) Usage() map[string]string {
+// Usage returns the services that have had a client within their idle time. Each of them is in causes, which has the
+// Cause of its present clients or "". idle has those whose last client has left at least Linger ago, and when it did.
+func (s *Set) Usage() (causes map[string]string, idle map[string]time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	usage := make(map[string]string, len(s.used))
-	for g, cause := range s.used {
-		usage[g.service] = max(usage[g.service], cause) // a service may have lost its gate, and got a new one
+	// A service may have lost its gate, and got a new one.
+	causes, idle = make(map[string]string, len(s.used)), map[string]time.Time{}
+	for g, u := range s.used {
+		causes[g.service] = max(causes[g.service], u.cause)
+		if u.idleSince.After(idle[g.service]) {
+			idle[g.service] = u.idleSince
+		}
 	}
-	return usage
+	for g, u := range s.used {
+		if !u.isIdle() {
+			delete(idle, g.service)
+		}
+	}
+	return causes, idle
 }
 
 // Changed returns a channel that gets a value after Usage has changed. It is for one receiver.
@@ -119,11 +138,11 @@ func (s *Set) Changed() <-chan struct{} { return s.changed }
 // Retire makes all clients that wait, or would have to, give up. Call it when no further Apply will come.
 func (s *Set) Retire() { s.retiring.Do(func() { close(s.replaced) }) }
 
-func (s *Set) report(g *Gate, cause string) {
+func (s *Set) report(g *Gate, u use) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.used[g] = cause
+	s.used[g] = u
 	wakeup.Send(s.changed)
 }
 

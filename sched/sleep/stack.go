@@ -14,17 +14,6 @@ const (
 	restlessPoll = 5 * time.Second
 )
 
-// Usage is what the nodes have reported about their clients.
-type Usage struct {
-	// Causes has the IDs of the services that are in use, each with a state.Sleep.Cause. An empty cause keeps a stack
-	// awake, but does not wake it.
-	Causes map[string]string
-	// Complete is set if each node that is not down has reported.
-	Complete bool
-	// Applied is the index up to which the store is in effect on all those nodes. Causes has all uses before that.
-	Applied uint64
-}
-
 // stack has the inputs of a decision about one stack, and collects its result.
 type stack struct {
 	view  state.View

@@ -36,6 +36,9 @@ var GuardedPorts = &Feature{Since: 8, name: "the explicit address 0.0.0.0", inst
 // leader writes the missing ones.
 var LastingClaims = &Feature{Since: 8, name: "a claim that outlasts its tasks"}
 
+// SleepMemory is the record of what a sleeping service has used, and of the node that has room for it.
+var SleepMemory = &Feature{Since: 8, name: "the record of a sleeping stack's memory"}
+
 // StackInputs is the record of the files, the variables and the Git commit that a stack is deployed from.
 var StackInputs = &Feature{Since: 8, name: "the record of a stack's files"}
 

@@ -65,6 +65,8 @@ type ClientConfig struct {
 	NewSet func() AssignmentSet
 	// Usage, if set, has the services that are in use on the node.
 	Usage UsageSource
+	// Load, if set, has the node's memory.
+	Load LoadSource
 	// Renew, if set, is called when the node needs a new certificate.
 	Renew func()
 	// Trust, if set, is called with the certificates of the CAs that the node must trust from now on.

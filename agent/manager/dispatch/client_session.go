@@ -162,7 +162,11 @@ const endingTimeout = 200 * time.Millisecond
 // message when the node's process stops.
 func (s *clientSession) send(first upMessage) error {
 	usage := newUsageSender(s.cfg.Usage)
-	first.Usage = usage.news()
+	usage.addNews(&first)
+	var loadChanged <-chan struct{}
+	if s.cfg.Load != nil {
+		loadChanged, first.Load = s.cfg.Load.Changed(), s.cfg.Load.Load()
+	}
 	if err := s.sendFirst(first); err != nil {
 		return err
 	}
@@ -199,13 +203,18 @@ func (s *clientSession) send(first upMessage) error {
 			err = send(m)
 		case <-s.lowWater.wake:
 			if applied, asks := s.lowWater.take(); applied != 0 || len(asks) > 0 {
-				err = send(upMessage{Applied: applied, Ask: asks, Usage: usage.news()})
+				m := upMessage{Applied: applied, Ask: asks}
+				usage.addNews(&m)
+				err = send(m)
 			}
 		case <-usage.changed:
 			usage.pause()
-			if news := usage.news(); news != nil {
-				err = send(upMessage{Usage: news})
+			var m upMessage
+			if usage.addNews(&m) {
+				err = send(m)
 			}
+		case <-loadChanged:
+			err = send(upMessage{Load: s.cfg.Load.Load()})
 		case <-usage.paused:
 			usage.resume()
 		case <-s.outbox.wake:

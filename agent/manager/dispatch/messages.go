@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/sched/assign"
+	"github.com/meshswarm/meshswarm/sched/sleep"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -87,6 +88,10 @@ type upMessage struct {
 	Absence time.Duration `json:"Absence,omitempty"`
 	// Usage replaces the services that are in use on the node (usage.go). A session begins with none.
 	Usage *map[string]string `json:"Usage,omitempty"`
+	// Idle comes with Usage, and has those of its services that have no client now.
+	Idle map[string]time.Time `json:"Idle,omitempty"`
+	// Load replaces what the node has measured of its memory. A session begins with none.
+	Load *sleep.Load `json:"Load,omitempty"`
 	// Digest, in the first message, describes the assignments that the node has already.
 	Digest *assign.Digest `json:"Digest,omitempty"`
 }

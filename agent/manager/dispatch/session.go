@@ -61,11 +61,11 @@ type session struct {
 	ack          uint64
 	lowWaterMark uint64 // to be sent; 0: none
 	toOpen       []openRequest
-	mustRenew    bool              // the node must get a certificate of another CA now
-	heard        time.Time         // when the last message came, by the machine's clock
-	usage        map[string]string // see upMessage.Usage; it is replaced, never changed
-	cloneNote    reason.Message    // see noteClone
-	cloneTimer   *time.Timer       // ends cloneNote
+	mustRenew    bool      // the node must get a certificate of another CA now
+	heard        time.Time // when the last message came, by the machine's clock
+	usage        reportedUsage
+	cloneNote    reason.Message // see noteClone
+	cloneTimer   *time.Timer    // ends cloneNote
 }
 
 // maxMessages limits the messages of one node in a second.
@@ -192,7 +192,8 @@ func (s *session) readFirst() (upMessage, error) {
 		return first, errors.New("read facts: the first message holds none")
 	}
 	timer.Stop()
-	s.setUsage(first.Usage)
+	s.setUsage(first.Usage, first.Idle)
+	s.setLoad(first.Load)
 	return first, s.setFacts(*first.Facts)
 }
 
@@ -247,7 +248,8 @@ func (s *session) handle(m upMessage) error {
 		s.schedule(func() { s.full = true })
 		s.markChanged()
 	}
-	s.setUsage(m.Usage) // before Applied, which tells the leader that it has all clients
+	s.setLoad(m.Load)
+	s.setUsage(m.Usage, m.Idle) // before Applied, which tells the leader that it has all clients
 	if m.Applied != 0 {
 		s.term.lowWater.applied(s, m.Applied)
 	}

@@ -14,28 +14,44 @@ import (
 )
 
 // A node tells the leader which of the services that may sleep are in use (netstack/gate). It does so only when that
-// changes, which is at the first client and after the idle time. A change goes with the next Applied at the latest. So
-// when the low-water mark has reached the index at which a stack was closed, the leader knows of every client that has
-// come before.
+// changes, which is at the first client, after a pause and after the idle time. A change goes with the next Applied at
+// the latest. So when the low-water mark has reached the index at which a stack was closed, the leader knows of every
+// client that has come before.
 
 const (
 	// usagePause is the least time between two messages that only have a node's usage.
 	usagePause = 20 * time.Millisecond
 	// maxCause limits the text that says who has used a service, in bytes.
 	maxCause = 200
+	// maxMemory limits the memory that a node reports, so that no sum overflows.
+	maxMemory = 1 << 48
 )
 
 // UsageSource has the services that are in use on a node. gate.Set implements it.
 type UsageSource interface {
-	// Usage returns a new map from the IDs of those services to the causes, as in sleep.Usage.
-	Usage() map[string]string
+	// Usage returns new maps, as in sleep.Usage.
+	Usage() (causes map[string]string, idle map[string]time.Time)
 	Changed() <-chan struct{}
+}
+
+// LoadSource has a node's memory. stats.LoadMeter implements it.
+type LoadSource interface {
+	// Load returns nil until there is a measurement.
+	Load() *sleep.Load
+	Changed() <-chan struct{}
+}
+
+// reportedUsage is what a node has sent last. Its fields are replaced, never changed.
+type reportedUsage struct {
+	causes map[string]string
+	idle   map[string]time.Time
+	load   *sleep.Load
 }
 
 // usageSender decides when a session sends the node's usage. The session's sender waits for changed and paused.
 type usageSender struct {
 	source  UsageSource // may be nil
-	sent    map[string]string
+	sent    reportedUsage
 	changed <-chan struct{}  // nil during a pause
 	paused  <-chan time.Time // fires at the end of a pause
 }
@@ -46,18 +62,20 @@ func newUsageSender(source UsageSource) *usageSender {
 	return u
 }
 
-// news returns the usage if the leader does not have it yet, and otherwise nil.
-func (u *usageSender) news() *map[string]string {
+// addNews adds the usage to a message if the leader does not have it yet, and reports whether it did.
+func (u *usageSender) addNews(m *upMessage) bool {
 	if u.source == nil {
-		return nil
+		return false
 	}
 
-	usage := u.source.Usage()
-	if maps.Equal(usage, u.sent) {
-		return nil
+	causes, idle := u.source.Usage()
+	if maps.Equal(causes, u.sent.causes) && maps.EqualFunc(idle, u.sent.idle, time.Time.Equal) {
+		return false
 	}
-	u.sent = usage
-	return &usage
+
+	u.sent = reportedUsage{causes: causes, idle: idle}
+	m.Usage, m.Idle = &causes, idle
+	return true
 }
 
 func (u *usageSender) pause() { u.changed, u.paused = nil, time.After(usagePause) }
@@ -69,7 +87,7 @@ func (u *usageSender) resume() {
 }
 
 // setUsage records the usage in a node's message, unless it is nil.
-func (s *session) setUsage(reported *map[string]string) {
+func (s *session) setUsage(reported *map[string]string, idle map[string]time.Time) {
 	if reported == nil {
 		return
 	}
@@ -81,8 +99,36 @@ func (s *session) setUsage(reported *map[string]string) {
 		}
 	}
 
+	maps.DeleteFunc(idle, func(id string, _ time.Time) bool { return view.Service(id) == nil })
+
 	s.mu.Lock()
-	s.usage = usage
+	s.usage.causes, s.usage.idle = usage, idle
+	s.mu.Unlock()
+	wakeup.Send(s.term.usageChanged)
+}
+
+// setLoad records the load in a node's message, unless it is nil. A node can speak only of its own tasks, and no figure
+// is above its memory.
+func (s *session) setLoad(load *sleep.Load) {
+	if load == nil {
+		return
+	}
+
+	load.Total = min(max(load.Total, 0), maxMemory)
+	bound := func(bytes int64) int64 { return min(max(bytes, 0), load.Total) }
+	load.Available = bound(load.Available)
+
+	view := s.term.cfg.Store.View()
+	for id, used := range load.Tasks {
+		if t := view.Task(id); t == nil || t.NodeID != s.node {
+			delete(load.Tasks, id)
+			continue
+		}
+		load.Tasks[id] = sleep.TaskLoad{Memory: bound(used.Memory), Peak: bound(used.Peak), Quiet: used.Quiet}
+	}
+
+	s.mu.Lock()
+	s.usage.load = load
 	s.mu.Unlock()
 	wakeup.Send(s.term.usageChanged)
 }
@@ -117,17 +163,30 @@ func (d *Dispatcher) Usage() sleep.Usage {
 	isUnheard := func(n *state.Node) bool { return n.Answers() && sessions[n.ID] == nil }
 	u.Complete = !slices.ContainsFunc(t.cfg.Store.View().Nodes(), isUnheard)
 
+	u.Idle, u.Loads = map[string]time.Time{}, map[string]*sleep.Load{}
+	hasClient := map[string]bool{}
 	for node, s := range sessions {
 		s.mu.Lock()
 		usage := s.usage
 		s.mu.Unlock()
 
-		for service, cause := range usage {
+		if usage.load != nil {
+			u.Loads[node] = usage.load
+		}
+		for service, cause := range usage.causes {
 			if cause != "" && !t.assigner.Lists(node, service) {
 				cause = ""
 			}
 			u.Causes[service] = max(u.Causes[service], cause)
+
+			if since, isIdle := usage.idle[service]; !isIdle {
+				hasClient[service] = true
+			} else if since.After(u.Idle[service]) {
+				u.Idle[service] = since
+			}
 		}
 	}
+
+	maps.DeleteFunc(u.Idle, func(service string, _ time.Time) bool { return hasClient[service] })
 	return u
 }

@@ -37,8 +37,9 @@ func TestGatesFollowTheAssignments(t *testing.T) {
 		}
 
 		r.UseTask("w1")
-		if cause, isUsed := r.Gates.Usage()["web"]; !isUsed || cause != "" {
-			t.Errorf("phase %q: a command in a task gives the usage %q", phase, r.Gates.Usage())
+		usage, _ := r.Gates.Usage()
+		if cause, isUsed := usage["web"]; !isUsed || cause != "" {
+			t.Errorf("phase %q: a command in a task gives the usage %q", phase, usage)
 		}
 		if got := r.Gates.Of("web", netip.Addr{}).Enter(nil); got != isOpen {
 			t.Errorf("phase %q: the gate is open: %v", phase, got)
