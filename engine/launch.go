@@ -57,6 +57,9 @@ func (l *launcher) launch(ctx context.Context, c *ctr) error {
 	if err != nil {
 		return err
 	}
+	if err := scoreShim(c, &spec, pid); err != nil { // a shim that has failed already reports why
+		l.log.Debug("set the OOM score of a shim", "container", c.Name, "err", err)
+	}
 	if spec.Native != nil {
 		if err := raiseLimits(c, pid); err != nil {
 			_ = syscall.Kill(pid, syscall.SIGKILL)

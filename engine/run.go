@@ -32,6 +32,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/filesystem"
 	"github.com/meshswarm/meshswarm/internal/ipaddr"
+	"github.com/meshswarm/meshswarm/internal/oomscore"
 	"github.com/meshswarm/meshswarm/netstack/firewall"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/secrets/secretenv"
@@ -160,7 +161,7 @@ func (s *step) run(ctx context.Context, layer io.Writer) (err error) {
 func (s *step) describe() error {
 	total, _ := memory()
 	host := &container.HostConfig{
-		NetworkMode: "none", Init: new(true), OomScoreAdj: 1000, ShmSize: cmp.Or(s.ShmSize, 64*units.MiB),
+		NetworkMode: "none", Init: new(true), OomScoreAdj: oomscore.First, ShmSize: cmp.Or(s.ShmSize, 64*units.MiB),
 		ExtraHosts: append([]string{stepHostname + ":127.0.0.1"}, s.ExtraHosts...),
 		DNS:        []string{sandbox.DNSAddr}, Tmpfs: map[string]string{},
 		Memory: cmp.Or(s.Memory, total/2), PidsLimit: new(int64(stepPids)), Ulimits: s.Ulimits,

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/engine/native"
 	"github.com/meshswarm/meshswarm/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/oomscore"
 )
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -217,7 +218,7 @@ func (l *launcher) process(c *ctr, files fs.FS, o container.ExecOptions) (*specs
 	p := &specs.Process{
 		Terminal: o.Tty, User: who, Args: o.Cmd, Cwd: o.WorkingDir,
 		Capabilities: &specs.LinuxCapabilities{Bounding: set, Effective: set, Permitted: set},
-		OOMScoreAdj:  oomScore(c.HostConfig.OomScoreAdj),
+		OOMScoreAdj:  new(c.oomScore(oomscore.Own())),
 	}
 	if who.UID != 0 {
 		p.Capabilities.Effective, p.Capabilities.Permitted = nil, nil

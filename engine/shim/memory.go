@@ -65,6 +65,16 @@ func (u *Usage) Read(enough int64) (int64, error) {
 	return st.Blocks*512 + max(0, own-RuntimeMemory), err
 }
 
+// Overhead returns the bytes that the container's shim and gVisor use, which Read leaves out. Call it after Read.
+func (u *Usage) Overhead() int64 {
+	overhead, _, _ := resident(shimOf(u.Pid))
+	if !u.native {
+		sentry, _, _ := resident(u.Pid)
+		overhead += min(sentry, RuntimeMemory)
+	}
+	return overhead
+}
+
 // find looks for gVisor's memory file.
 func (u *Usage) find() error {
 	program, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", u.Pid))

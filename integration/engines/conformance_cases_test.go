@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/oomscore"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -253,6 +254,21 @@ var conformanceCases = []conformanceCase{
 	}, {
 		name:  "limits/open files by default",
 		check: checkOpenFiles,
+	},
+
+	{
+		name:  "OOM score/by default",
+		check: hasOOMScore(oomscore.Own().Container()),
+	}, {
+		name:  "OOM score/in a stack that can sleep",
+		rest:  "x-sleep: 1h",
+		check: hasOOMScore(oomscore.First),
+	}, {
+		name: "OOM score/the user's own",
+		service: `
+			oom_score_adj: 700`,
+		rest:  "x-sleep: 1h",
+		check: hasOOMScore(700),
 	},
 
 	{

@@ -21,6 +21,7 @@ type taskBody struct {
 	former   state.FormerPorts
 	discards []state.Discard
 	machine  state.TaskMachine
+	canSleep bool
 	// networks are those that the node needs for this task.
 	networks []string
 }
@@ -36,6 +37,7 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 			b.labels = egress.Hold(b.labels)
 		}
 		b.machine = s.Machine.For(t)
+		b.canSleep = s.SleepAfter() > 0
 		b.auth = s.RegistryAuthFor(t)
 		b.former = s.FormerPorts[t.SpecVersion]
 		if b.revision != nil && !s.PendingDelete {
@@ -70,6 +72,7 @@ func (b *taskBody) value(func(string) bool) any {
 	a := state.AssignedTask{Task: *b.task, ServiceLabels: b.labels, RegistryAuth: b.auth, FormerPorts: b.former}
 	a.Discards = b.discards
 	a.Machine = b.machine
+	a.CanSleep = b.canSleep
 	if b.revision != nil {
 		a.Spec = b.revision.Spec
 		a.EndpointSpec = portrange.Convert(portrange.Pack).Endpoint(b.task.Published(b.revision.Endpoint))
@@ -85,7 +88,7 @@ func (b *taskBody) same(other body) bool {
 	if !sameService || b.revision != o.revision || !slices.Equal(b.networks, o.networks) {
 		return false
 	}
-	if !slices.Equal(b.discards, o.discards) || !b.machine.Equal(o.machine) {
+	if !slices.Equal(b.discards, o.discards) || !b.machine.Equal(o.machine) || b.canSleep != o.canSleep {
 		return false
 	}
 	return b.task.Modified == o.task.Modified || isEcho(b.task, o.task)

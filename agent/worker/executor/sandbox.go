@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ipaddr"
 	"github.com/meshswarm/meshswarm/internal/lag"
+	"github.com/meshswarm/meshswarm/internal/oomscore"
 	"github.com/meshswarm/meshswarm/netstack/sandbox"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
@@ -422,6 +423,9 @@ func (sb *taskSandbox) hostConfig(spec *swarm.ContainerSpec, s sandbox.Spec, tun
 		},
 		Mounts:  []mount.Mount{{Type: mount.TypeBind, Source: sb.dirs.of(sb.id), Target: sandbox.MountPoint}},
 		Sysctls: netSysctls(spec.Sysctls, s),
+	}
+	if !sb.isAttachment { // a user's container has the engine's default
+		h.OomScoreAdj = oomscore.Own().Helper(oomScore(sb.task))
 	}
 	if tun {
 		h.Devices = []container.DeviceMapping{

@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/logs/tasklog"
 	"github.com/meshswarm/meshswarm/engine/binds"
+	"github.com/meshswarm/meshswarm/internal/oomscore"
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/reason"
 )
@@ -218,7 +219,7 @@ func (c *controller) hostConfig(s *swarm.ContainerSpec) *container.HostConfig {
 		Init:           s.Init,
 		CapAdd:         s.CapabilityAdd,
 		CapDrop:        s.CapabilityDrop,
-		OomScoreAdj:    int(s.OomScoreAdj),
+		OomScoreAdj:    oomScore(&c.task),
 		SecurityOpt:    securityOptions(s.Privileges),
 	}
 	if state.WantsGVisor(&c.task.Spec) {
@@ -239,6 +240,17 @@ func (c *controller) hostConfig(s *swarm.ContainerSpec) *container.HostConfig {
 		createMountpoints(h)
 	}
 	return h
+}
+
+// oomScore returns the oom_score_adj of a task's container.
+func oomScore(t *state.AssignedTask) int {
+	switch own := t.Spec.ContainerSpec.OomScoreAdj; {
+	case own != 0:
+		return int(own)
+	case t.CanSleep:
+		return oomscore.First
+	}
+	return oomscore.Own().Container()
 }
 
 func (c *controller) resources(s *swarm.ContainerSpec) container.Resources {

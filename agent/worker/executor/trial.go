@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/backup/scratch"
 	"github.com/meshswarm/meshswarm/agent/backup/verify"
 	"github.com/meshswarm/meshswarm/agent/worker/imagecopy"
+	"github.com/meshswarm/meshswarm/internal/oomscore"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -128,7 +129,7 @@ func confineTrial(host *container.HostConfig, info Engine, memory int64) {
 		return !slices.Contains(trialCaps, strings.TrimPrefix(strings.ToUpper(name), "CAP_"))
 	})
 	host.LogConfig = container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "1m"}}
-	host.OomScoreAdj = 1000
+	host.OomScoreAdj = oomscore.First
 	if info.MemoryLimit {
 		if host.MemorySwap > 0 { // that limit includes the memory
 			host.MemorySwap += memory - host.Memory
