@@ -25,6 +25,9 @@ func (u *updater) deadline(s *serviceInfo, t *state.Task) time.Time {
 	if t.Status.Err == "" {
 		from = later(from, t.AppliedAt) // a slow pull that goes on is no failure
 	}
+	if t.StatusMessage().Code == reason.Queued {
+		from = later(from, u.b.now)
+	}
 	if r := s.revisions[t.SpecVersion]; r != nil && t.Status.State == swarm.TaskStateStarting {
 		if c := r.Spec.ContainerSpec; c != nil && c.Healthcheck != nil {
 			from = from.Add(c.Healthcheck.StartPeriod)

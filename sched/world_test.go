@@ -180,6 +180,9 @@ func (w *world) report(id string, s swarm.TaskState, message string) bool {
 	if message == "ran once" {
 		c.Reasons = reason.TableOf(reason.Public(message).As(reason.RanOnce))
 	}
+	if message == "queued" {
+		c.Reasons = reason.TableOf(reason.Public(message).As(reason.Queued))
+	}
 	if message == "rebooted" {
 		c.Status.Err = state.WhyRebooted
 	}

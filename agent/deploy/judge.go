@@ -321,9 +321,12 @@ func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 	isBusy := false
 	var waiting *Task
 	for i, t := range s.Tasks {
-		hasAdvanced := t.isHook() || t.runs() || (isJob && t.ended())
+		if t.isQueued() {
+			return nil
+		}
+		hasAdvanced := t.isHook() || t.runs() || t.isOnItsWay() || (isJob && t.ended())
 		if hasAdvanced && t.Since.After(since) {
-			since = t.Since // the time of hooks and of a slow rollout is not the next task's
+			since = t.Since // the time of hooks, of a slow rollout and of the node's queue is not the task's
 		}
 		if t.UpToDate && t.wanted() && !t.runs() && !t.ended() {
 			waiting = &s.Tasks[i]

@@ -60,6 +60,17 @@ func (t Task) wanted() bool { return state.Rank(t.DesiredState) <= state.Rank(sw
 
 func (t Task) runs() bool { return t.wanted() && t.Status.State == swarm.TaskStateRunning }
 
+// isQueued reports whether the task waits until its node has started others.
+func (t Task) isQueued() bool {
+	return t.wanted() && !t.ended() && !t.NodeDown && reason.TaskMessage(&t.Task).Code == reason.Queued
+}
+
+// isOnItsWay reports whether the task's node is preparing or starting it, and nothing has gone wrong so far.
+func (t Task) isOnItsWay() bool {
+	isWithNode := state.Rank(t.Status.State) >= state.Rank(swarm.TaskStatePreparing) && !t.ended()
+	return isWithNode && t.wanted() && t.Crashes == 0 && t.Status.Err == ""
+}
+
 // failed reports whether the task has ended through its own fault, and not with its machine.
 func (t Task) failed() bool {
 	isFailure := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
@@ -107,7 +118,7 @@ func (t Task) name(s *Service) string {
 func (t Task) doing() string {
 	isDelayed := t.Status.State == swarm.TaskStateStarting && reason.TaskMessage(&t.Task).DelaysStart()
 	isPreparing := t.Status.State == swarm.TaskStatePreparing && t.Status.Message != ""
-	if t.Status.Err != "" || isDelayed || isPreparing {
+	if t.Status.Err != "" || isDelayed || isPreparing || t.isQueued() {
 		return Reason(&t.Task)
 	}
 	return string(t.Status.State)

@@ -12,6 +12,9 @@
 // reason. A task that is no longer assigned is stopped, and everything that is left of it is removed. One that was
 // stopped with its machine or its engine ends as SHUTDOWN, so that it is replaced and uses up no attempt.
 //
+// Only a few tasks create or start their containers at the same time (start_queue.go, turns.go). A task has no place
+// in that queue while it waits for anything else, such as its image or its health check.
+//
 // A node that finds no leader after its start begins ended tasks again from ACCEPTED, where that is safe
 // (leaderless.go, with the decision in leaderless_rule.go). No leader has heard of their end, so it adopts them.
 //

@@ -32,9 +32,11 @@ type Executor interface {
 // the node, a new Controller for the same task may get any call, and adopts what exists already. A call returns early
 // if ctx ends; the next call adopts what it began.
 type Controller interface {
-	// Prepare makes the task ready to start: image, sandbox, network, container.
+	// Prepare makes the task ready to start: image, sandbox, network, container. It calls AwaitTurn once it has the
+	// image.
 	Prepare(ctx context.Context) error
-	// Start starts the task, and returns when it is running, and healthy if it has a health check.
+	// Start starts the task, and returns when it is running, and healthy if it has a health check. It calls EndTurn
+	// before it waits for that.
 	Start(ctx context.Context) error
 	// Wait returns when the task has ended: nil after exit code 0, an *ExitError after another code, and any other
 	// error if the task was ended because something that it needs is gone. The container does not run any more then.

@@ -45,6 +45,7 @@ var errFinished = errors.New("the task has finished")
 // start starts a task, and waits until it listens on the ports of its state.Readiness, and answers its probes.
 func (r *runner) start(ctx context.Context) error {
 	err := r.ctl.Start(ctx)
+	r.endTurn()
 	r.noteOldTasks(errors.Is(err, ErrOldTasksRun))
 	if err != nil {
 		return err

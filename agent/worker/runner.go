@@ -47,6 +47,8 @@ type runner struct {
 	checked  *bool     // whether the task has a health check; nil until that is needed
 	hookEnd  time.Time // when a hook's time is over; zero until it may start
 	restarts restarts
+	turn     *turn  // nil unless the task has a place in Worker.starts, or waits for one
+	ticket   uint64 // its position there; zero until it has asked for a place, and for a hook
 
 	// Worker.mu guards these:
 	waiting   string // why the task does not run since its end, until the first leader has answered
@@ -103,11 +105,19 @@ func (r *runner) run(ctx context.Context) {
 	if known := r.task().Task.Status; r.status.State != known.State {
 		r.w.report(r.id, state.PackReasons(r.status, r.reasons)) // the managers may have missed it
 	}
+	defer r.endTurn()
+
 	for ctx.Err() == nil {
 		r.mu.Lock()
 		o := r.order
 		r.mu.Unlock()
+
 		err := r.transition(ctx, o)
+		if err != nil { // a task that is held up goes to the back of the queue
+			r.endTurn()
+			r.ticket = 0
+		}
+
 		switch {
 		case r.removed:
 			return
@@ -143,7 +153,10 @@ func (r *runner) step(ctx context.Context, f func(context.Context) error) error 
 	t := r.order.task
 	r.mu.Unlock()
 	defer r.limitHook(t, cancel)()
-	err := f(context.WithValue(ctx, progressKey{}, r.setMessage))
+
+	ctx = context.WithValue(ctx, progressKey{}, r.setMessage)
+	err := f(context.WithValue(ctx, turnKey{}, r))
+
 	r.mu.Lock()
 	r.cancel = nil
 	r.mu.Unlock()
@@ -165,7 +178,8 @@ var errOverdue = reason.Errorf("not finished")
 // limitHook cancels a hook's step at the hook's timeout. If the leader does not hear from this node, it relies on that
 // limit, and starts no second run before it has passed.
 func (r *runner) limitHook(t state.AssignedTask, cancel context.CancelCauseFunc) (stop func() bool) {
-	if !t.Task.Hook || t.Task.DesiredState != swarm.TaskStateComplete {
+	isQueued := r.status.State == swarm.TaskStateReady
+	if !t.Task.Hook || t.Task.DesiredState != swarm.TaskStateComplete || isQueued {
 		return func() bool { return false }
 	}
 	limit := cmp.Or(t.Task.Timeout, state.UpdateTimeout(t.ServiceLabels))

@@ -17,6 +17,10 @@ func terminal(s swarm.TaskState) bool { return state.Rank(s) >= state.Rank(swarm
 
 // transition makes one transition. Its errors are errIdle, errOrder, or one after which the transition is repeated.
 func (r *runner) transition(ctx context.Context, o order) error {
+	if o.stops() || terminal(r.status.State) {
+		r.endTurn()
+	}
+
 	switch {
 	case o.remove:
 		return r.remove(ctx)
@@ -43,28 +47,7 @@ func (r *runner) advance(ctx context.Context, o order) error {
 	case swarm.TaskStatePreparing:
 		return r.try(ctx, r.prepare, swarm.TaskStateReady, "prepared")
 	case swarm.TaskStateReady:
-		if state.Rank(o.task.Task.DesiredState) <= state.Rank(swarm.TaskStateReady) {
-			return errIdle
-		}
-		if why := whyAwaitsTakeOver(o.task); !why.Empty() {
-			r.setError(why)
-			return errIdle
-		}
-		if why := r.w.whyApart(&o.task.Task); !why.Empty() {
-			r.setError(why)
-			return errConflict
-		}
-		if id := r.w.conflicting(o.task); id != "" {
-			r.setError(reason.Sprintf("waits until task %s has stopped, which uses the same files", id))
-			return errConflict
-		}
-		if permit := r.w.cfg.Permit; permit != nil {
-			if err := permit(ctx, o.task); err != nil {
-				return r.fail(ctx, err)
-			}
-		}
-		r.set(ctx, swarm.TaskStateStarting, "starting")
-		return nil
+		return r.release(ctx, o.task)
 	case swarm.TaskStateStarting:
 		return r.try(ctx, r.start, swarm.TaskStateRunning, started)
 	case swarm.TaskStateRunning:
@@ -74,8 +57,42 @@ func (r *runner) advance(ctx context.Context, o order) error {
 	return nil
 }
 
+// release takes a prepared task to STARTING, when nothing is in its way and its turn has come.
+func (r *runner) release(ctx context.Context, t state.AssignedTask) error {
+	if state.Rank(t.Task.DesiredState) <= state.Rank(swarm.TaskStateReady) {
+		return errIdle
+	}
+	if why := whyAwaitsTakeOver(t); !why.Empty() {
+		r.setError(why)
+		return errIdle
+	}
+	if why := r.w.whyApart(&t.Task); !why.Empty() {
+		r.setError(why)
+		return errConflict
+	}
+	if id := r.w.conflicting(t); id != "" {
+		r.setError(reason.Sprintf("waits until task %s has stopped, which uses the same files", id))
+		return errConflict
+	}
+	if permit := r.w.cfg.Permit; permit != nil {
+		if err := permit(ctx, t); err != nil {
+			return r.fail(ctx, err)
+		}
+	}
+
+	// The user starts a container that belongs to no service.
+	if !t.Task.Single() && !r.joinQueue() {
+		r.setError(reason.Message{})
+		return r.step(ctx, r.awaitTurn) // the checks are then repeated, because the wait may be long
+	}
+
+	r.set(ctx, swarm.TaskStateStarting, "starting")
+	return nil
+}
+
 func (r *runner) prepare(ctx context.Context) error {
 	err := r.ctl.Prepare(ctx)
+	r.endTurn()
 	if err == nil {
 		r.lookForVolumes(ctx)
 	}

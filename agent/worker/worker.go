@@ -36,6 +36,8 @@ type Config struct {
 	Sealer Sealer
 	// Retry is the pause after a temporary error, 1 s when zero.
 	Retry time.Duration
+	// Starts is how many tasks may be created or started at the same time. When zero, it depends on the processors.
+	Starts int
 	// Drain is called before the stop signal, for a running task with networks that was ordered to stop. It gets the
 	// task as it was when the order came, and returns when no node sends the task new flows and its old ones are over.
 	// ctx ends after the task's grace period, or a second after the whole node was ordered to stop. Its error is
@@ -83,6 +85,7 @@ type Worker struct {
 	wake        chan struct{} // capacity 1: the assignment, or the set of runners, changed
 	save        chan struct{} // capacity 1: a status changed
 	ended       chan struct{} // closed when Run has returned
+	starts      *startQueue
 	journal     *journal.Journal[map[string]swarm.TaskStatus]
 
 	mu       sync.Mutex
@@ -115,6 +118,7 @@ func New(cfg Config) (*Worker, error) {
 		wake:     make(chan struct{}, 1),
 		save:     make(chan struct{}, 1),
 		ended:    make(chan struct{}),
+		starts:   newStartQueue(cfg.Starts),
 		runners:  map[string]*runner{},
 		statuses: map[string]swarm.TaskStatus{},
 		changed:  make(chan struct{}),

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/state/reason"
 )
 
 var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -94,6 +95,9 @@ func TestServices(t *testing.T) {
 	const ps, logs = " | meshswarm service ps --no-trunc web", " | meshswarm service logs --tail 50 web"
 	away := task(1, swarm.TaskStateAssigned, 30, "unreachable: node a is down")
 	away.Status.Message = "unreachable"
+	queued := task(1, swarm.TaskStatePreparing, 6, "")
+	queued.Status.Message = "waits for its turn"
+	queued.Labels = reason.Labeled(nil, reason.Public(queued.Status.Message).As(reason.Queued))
 	for name, tc := range map[string]struct {
 		desired uint64
 		tasks   []swarm.Task
@@ -122,6 +126,7 @@ func TestServices(t *testing.T) {
 			"", "info service web runs 1 of 2 tasks: the others are starting" + ps},
 		"slow": {1, []swarm.Task{task(1, swarm.TaskStatePreparing, 6, "")}, "",
 			"warning service web runs 0 of 1 tasks: one has been preparing for more than 5 minutes" + ps},
+		"queued": {1, []swarm.Task{queued}, "", "info service web runs 0 of 1 tasks: the others are starting" + ps},
 		"unreachable": {1, []swarm.Task{away}, "",
 			"error service web runs 0 of 1 tasks: one is unreachable: node a is down" + ps},
 		"away":    {0, []swarm.Task{away}, "", ""},

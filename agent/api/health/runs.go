@@ -28,7 +28,7 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 	case late(r.Current.Started) && c.waiting != nil:
 		return Problem{Severity: Error, Command: "service explain",
 			Text: because("is late for its run of "+at(r.Current.Started), taskText(c.waiting))}
-	case c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
+	case c.starting != nil && startingFor(c.starting, now) > slowStart:
 		return Problem{Severity: Warning, Command: ps, Text: fmt.Sprintf("is late for its run of %s: its task is %s",
 			at(r.Current.Started), c.starting.Status.State)}
 	case late(r.Next) && r.Current.Exists():

@@ -261,7 +261,7 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	case missing && c.failures == 0 && c.awaitsOldTask(now):
 		return Problem{Severity: Info, Command: "service explain",
 			Text: runs + ": a new one waits for the old one to finish its work"}
-	case missing && c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
+	case missing && c.starting != nil && startingFor(c.starting, now) > slowStart:
 		return Problem{Severity: Warning, Command: ps,
 			Text: fmt.Sprintf("%s: one has been %s for more than %.0f minutes", runs, c.starting.Status.State,
 				slowStart.Minutes())}
@@ -292,9 +292,18 @@ func keepsCrashing(t *swarm.Task) bool {
 	return !isPeriodic && reason.TaskErr(t).Code == reason.KeepsCrashing
 }
 
+// startingFor returns for how long a task that does not run yet has been in its state. A wait in its node's queue is no
+// sign of trouble, because that queue always moves.
+func startingFor(t *swarm.Task, now time.Time) time.Duration {
+	if reason.TaskMessage(t).Code == reason.Queued {
+		return 0
+	}
+	return min(now.Sub(t.CreatedAt), now.Sub(t.Status.Timestamp))
+}
+
 // isSilent reports whether a task has been started a while ago, and still does not serve its site.
 func isSilent(t *swarm.Task, now time.Time) bool {
-	isLate := now.Sub(t.CreatedAt) > slowAnswer
+	isLate := startingFor(t, now) > slowAnswer
 	return t.Status.State == swarm.TaskStateStarting && reason.TaskMessage(t).DelaysStart() && isLate
 }
 

@@ -140,7 +140,7 @@ func isOrdinaryGap(tasks []*swarm.Task, now time.Time) bool {
 	case last != nil && last.Status.Timestamp.After(next.CreatedAt):
 		return now.Sub(last.Status.Timestamp) < updateGap
 	}
-	return now.Sub(next.CreatedAt) < slowStart
+	return startingFor(next, now) < slowStart
 }
 
 // brokenServices returns the IDs of the services whose problem with their tasks is an Error.

@@ -23,9 +23,6 @@ import (
 	"github.com/meshswarm/meshswarm/state/reason"
 )
 
-// killMargin is how much longer than the grace period the engine may take.
-const killMargin = 15 * time.Second
-
 var (
 	errGone      = reason.Errorf("the task's container is gone")
 	errUnhealthy = reason.Errorf("dockerexec: unhealthy container") // Swarm's text
@@ -109,6 +106,10 @@ func (c *controller) Prepare(ctx context.Context) error {
 	}
 	// A task that waits here leaves its predecessor running, and does not claim the volume.
 	if err := c.awaitData(ctx, spec); err != nil {
+		return err
+	}
+
+	if err := worker.AwaitTurn(ctx); err != nil {
 		return err
 	}
 	if err := c.sandbox.ensure(ctx, spec, sb); err != nil {
@@ -276,11 +277,16 @@ func (c *controller) start(ctx context.Context) error {
 		if err := c.remountClusterVolumes(ctx); err != nil {
 			return err
 		}
+		if err := worker.AwaitTurn(ctx); err != nil { // only a repeated attempt has none yet
+			return err
+		}
 		if err := c.startWithVersions(ctx, found, func() error { return c.startAlone(ctx, found) }); err != nil {
 			return err
 		}
 		c.watched = true
 	}
+	worker.EndTurn(ctx)
+
 	if err := c.postStart(ctx, found.ID); err != nil {
 		return err
 	}
@@ -420,64 +426,6 @@ func exitError(st *container.State, cause error) error {
 		return nil
 	}
 	return &worker.ExitError{Code: st.ExitCode, Cause: cause}
-}
-
-// Shutdown implements worker.Controller.
-func (c *controller) Shutdown(ctx context.Context) error {
-	if err := c.adoptStopped(ctx); err != nil {
-		return err
-	}
-	if err := c.stop(ctx); err != nil {
-		return err
-	}
-	if err := c.clusterVolumes.TaskStopped(c.id); err != nil {
-		return err
-	}
-	c.examineVersions(ctx)
-	c.sandbox.linger(ctx)
-	err := c.sandbox.remove(ctx)
-	if err == nil {
-		err, c.preStopErr = c.preStopErr, nil
-	}
-	return err
-}
-
-// graceOf returns a container's stop grace period in whole seconds, rounded up. Podman needs the explicit number,
-// because it has no default for zero.
-func graceOf(s *swarm.ContainerSpec) int {
-	grace := state.DefaultStopGrace
-	if s.StopGracePeriod != nil {
-		grace = *s.StopGracePeriod
-	}
-	return int((grace + time.Second - 1) / time.Second)
-}
-
-// stop stops the task's container: pre_stop, stop signal, grace period, kill.
-func (c *controller) stop(ctx context.Context) error {
-	c.status.take()
-	found, err := c.inspect(ctx)
-	if err != nil || found == nil || !found.State.Running {
-		return err
-	}
-	c.stopped = true
-	seconds := c.preStop(ctx, found.ID)
-	stopCtx, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second+killMargin)
-	defer cancel()
-	err = c.engine.api.ContainerStop(stopCtx, found.ID, container.StopOptions{Timeout: &seconds})
-	if err == nil || cerrdefs.IsNotFound(err) {
-		return nil
-	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	c.log.Warn("container did not stop, killing it", "err", err)
-	killCtx, cancelKill := context.WithTimeout(ctx, callTimeout)
-	defer cancelKill()
-	killErr := c.engine.api.ContainerKill(killCtx, found.ID, "KILL")
-	if killErr == nil || cerrdefs.IsNotFound(killErr) || cerrdefs.IsConflict(killErr) {
-		return nil
-	}
-	return wrap("stop container", errors.Join(err, killErr))
 }
 
 // Remove implements worker.Controller.

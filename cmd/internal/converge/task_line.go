@@ -18,11 +18,11 @@ var steps = []swarm.TaskState{
 	swarm.TaskStateRunning, swarm.TaskStateComplete,
 }
 
-// Preparation is the progress of copying a task's image to its node, or the port that it waits for; empty if the
+// Preparation is the progress of copying a task's image to its node, or what else it waits for; empty if the
 // worker's message says no more than the state.
 func Preparation(t swarm.Task) string {
 	message := reason.TaskMessage(&t)
-	if t.Status.State == swarm.TaskStateStarting && message.DelaysStart() {
+	if message.Code == reason.Queued || (t.Status.State == swarm.TaskStateStarting && message.DelaysStart()) {
 		return t.Status.Message
 	}
 	if t.Status.State != swarm.TaskStatePreparing || t.Status.Err != "" || message.Code == reason.Step {
