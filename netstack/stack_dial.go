@@ -150,6 +150,11 @@ func (ip *ipStack) openUDP(local, remote netip.AddrPort) (*stackPacketConn, erro
 	}
 	// Connected sockets may share a port. Unlike for TCP, gVisor allows that even if they have the same destination.
 	ep.SocketOptions().SetReuseAddress(remote.IsValid())
+	// Otherwise gVisor gives every datagram the ID 0, and the receiver joins fragments of different ones.
+	if err := ep.SetSockOptInt(tcpip.MTUDiscoverOption, int(tcpip.PMTUDiscoveryDont)); err != nil {
+		ep.Close()
+		return nil, stackError("allow fragments", err)
+	}
 	if err := ep.Bind(fullAddr(local)); err != nil {
 		ep.Close()
 		return nil, stackError("bind to "+local.String(), err)

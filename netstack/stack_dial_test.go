@@ -5,6 +5,11 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+
+	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
 // A task sees some clients as the gateway. If two of them had the same port, one would get the other's answers.
@@ -83,5 +88,38 @@ func TestUDPAnswersFollowTheClient(t *testing.T) {
 		if c.source() != client {
 			t.Errorf("flow %d comes from %s, want %s", i, c.source(), client)
 		}
+	}
+}
+
+// The fragments of datagrams that are sent at the same time reach a task in any order, and only their IDs tell them
+// apart.
+func TestFragmentedDatagramsHaveOwnIDs(t *testing.T) {
+	const datagrams = 20
+	var fragments int
+	ids := map[uint16]bool{}
+	link := &stackLink{out: func(pkts []packet.Packet) {
+		fragments++
+		ids[header.IPv4(pkts[0].IP).ID()] = true
+	}}
+	link.SetMTU(DefaultMTU)
+	ip, err := newIPStack(tcpip.NewStdClock(), link, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ip.Destroy()
+
+	c, err := ip.dialUDP(netip.MustParseAddrPort("203.0.113.9:9"), netip.MustParseAddrPort("10.0.16.3:4000"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for range datagrams {
+		if err := c.send(make([]byte, DefaultMTU), netip.AddrPort{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if fragments != 2*datagrams || len(ids) < datagrams/2 { // they are random
+		t.Errorf("%d datagrams become %d fragments with %d IDs", datagrams, fragments, len(ids))
 	}
 }
