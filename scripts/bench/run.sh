@@ -112,7 +112,7 @@ bench_sites() {
   PATH=$proxies/bin:$PATH measure traffic "$pattern" 5 45m "${@:-${record[@]}}"
 }
 
-## sleep       the first byte from a sleeping stack, and what the key costs. ONLY=Crowd runs 200 stacks on 3 GiB instead
+## sleep       the first byte from a sleeping stack, and what the key costs. ONLY=Crowd or Cache fills 3 GiB instead
 bench_sleep() {
   scripts/setup.sh
   scripts/tools.sh wrk:wrk ip:iproute2 docker-compose
@@ -121,6 +121,10 @@ bench_sleep() {
   if [ "${ONLY:-}" = Crowd ]; then
     make_images wiki
     measure sleep SleepCrowd 1 60m "$@"
+    return
+  fi
+  if [ "${ONLY:-}" = Cache ]; then
+    measure sleep SleepCache 1 90m "$@"
     return
   fi
   measure sleep 'SleepWake|SleepRate' 9 15m "$@"
