@@ -103,6 +103,7 @@ type membership struct {
 	address   *addrWatcher
 	last      *lastAssignments
 	sampler   *stats.Sampler
+	load      *stats.LoadMeter
 
 	// What answers the API.
 	status     *statusReporter
@@ -203,6 +204,7 @@ func (m *membership) buildSession() (err error) {
 		unreached: m.plane.Mesh.Unreached,
 		moved:     func(now netip.AddrPort) { m.facts.SetAddr(now); m.supervisor.Restart() },
 	}
+	m.load = newLoadMeter(m.worker, m.assignments, m.builtin != nil)
 	m.session.Client, err = dispatch.NewClient(dispatch.ClientConfig{
 		RPC:      m.client,
 		Managers: m.managers.all,
@@ -211,6 +213,7 @@ func (m *membership) buildSession() (err error) {
 			m.assignments, m.executor, m.executor, m.ledger, m.volumes, m.clusterVolumes, m.disk,
 		},
 		Usage:     m.assignments.Gates,
+		Load:      m.load,
 		Renew:     m.renewer.Renew,
 		Trust:     m.session.trust,
 		Connected: m.session.setConnected,

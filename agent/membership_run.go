@@ -40,6 +40,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.executor.Run)
 	run(m.clusterVolumes.Run)
 	run(m.worker.Run)
+	run(m.load.Run)
 	run(m.logStore.Run)
 	run(m.taskLogs.Run)
 	run(m.orphans.Run)

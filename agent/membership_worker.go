@@ -119,6 +119,7 @@ func (m *membership) buildWorker() (err error) {
 		Report: func(id string, st swarm.TaskStatus) {
 			m.session.Report(id, st)
 			m.taskLogs.Changed(st)
+			m.load.TaskChanged()
 		},
 
 		Probe:          m.plane.Probe,

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"cmp"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -35,7 +36,7 @@ type nodeMeter struct {
 func (m nodeMeter) newSampler(builtin bool) *stats.Sampler {
 	return stats.NewSampler(stats.SamplerConfig{
 		Root:       os.DirFS("/"),
-		Containers: m.runningContainers,
+		Containers: func() map[string]stats.Container { return runningContainers(m.worker) },
 		Builtin:    builtin,
 		Memory:     engine.Memory,
 		Traffic:    m.traffic,
@@ -43,9 +44,25 @@ func (m nodeMeter) newSampler(builtin bool) *stats.Sampler {
 	})
 }
 
-func (m nodeMeter) runningContainers() map[string]stats.Container {
+// newLoadMeter returns what measures this node for the stacks that sleep.
+func newLoadMeter(w *worker.Worker, assignments *dataplane.Assignments, builtin bool) *stats.LoadMeter {
+	sleepers := func() map[string]stats.Container {
+		assigned, containers := assignments.Get(), runningContainers(w)
+		maps.DeleteFunc(containers, func(id string, _ stats.Container) bool {
+			sleep := assigned.Services[assigned.Tasks[id].Task.ServiceID].Sleep
+			return sleep == nil || sleep.After == 0
+		})
+		return containers
+	}
+
+	return stats.NewLoadMeter(stats.SamplerConfig{
+		Root: os.DirFS("/"), Containers: sleepers, Builtin: builtin, Memory: engine.Memory,
+	})
+}
+
+func runningContainers(w *worker.Worker) map[string]stats.Container {
 	out := map[string]stats.Container{}
-	for id, st := range m.worker.Statuses() {
+	for id, st := range w.Statuses() {
 		if st.State == swarm.TaskStateRunning || st.State == swarm.TaskStateStarting {
 			c := cmp.Or(st.ContainerStatus, &swarm.ContainerStatus{})
 			out[id] = stats.Container{ID: c.ContainerID, PID: c.PID}

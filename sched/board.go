@@ -197,7 +197,7 @@ func (b *board) set(o state.Object) {
 		s := b.service(o.ServiceID)
 		if s.revisions[o.SpecVersion] == nil {
 			r := newRevisionInfo(o)
-			r.clusterVolumes = b.clusterVolumes
+			r.clusterVolumes, r.of = b.clusterVolumes, s
 			r.defaultLog(b.logDriver())
 			r.followBinds(s.service, b.allNodes, b.volumeSets)
 			s.revisions[o.SpecVersion] = r

@@ -15,6 +15,9 @@ func (i *revisionInfo) rank(n *nodeInfo, at time.Time) nodeRank {
 	if i.mayBeIgnored && ignores(&n.node.Description, i.Spec) {
 		r.failures += maxFailures
 	}
+	if s := i.of.service; s != nil && s.Sleep.Phase == state.SleepWaking {
+		r.hasRoom = s.Sleep.Node == n.id
+	}
 	return r
 }
 
@@ -42,11 +45,13 @@ func ignores(d *swarm.NodeDescription, spec swarm.TaskSpec) bool {
 	return len(ignored) > 0
 }
 
-// nodeRank orders nodes for one revision: few recent failures, few tasks of the service, few tasks at all, then by ID.
+// nodeRank orders nodes for one revision: few recent failures, few tasks of the service, the node with room for a
+// stack that wakes up, few tasks at all, then by ID.
 type nodeRank struct {
 	id                     string
 	failures, same, active int
 	node                   *nodeInfo
+	hasRoom                bool // it is the service's state.Sleep.Node
 	// for scaling down: when the service's volume was created there, so that the oldest data stays
 	volume int64
 }
@@ -59,6 +64,8 @@ func (x *nodeRank) before(y *nodeRank) bool {
 		return x.same < y.same
 	case x.volume != y.volume:
 		return x.volume < y.volume
+	case x.hasRoom != y.hasRoom:
+		return x.hasRoom
 	case x.active != y.active:
 		return x.active < y.active
 	}

@@ -18,6 +18,7 @@ import (
 // revisionInfo is a revision with what the parts need of it, computed once.
 type revisionInfo struct {
 	*state.Revision
+	of             *serviceInfo // set by the board
 	cpu, memory    int64
 	generic        []genericNeed
 	hostPorts      []portKey

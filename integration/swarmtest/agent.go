@@ -53,6 +53,7 @@ type agent struct {
 	ledger        *volume.Ledger
 	directories   *directories.Record
 	worker        *worker.Worker
+	load          *loadMeter
 	session       *dispatch.Client
 	connected     atomic.Bool
 
@@ -92,7 +93,7 @@ func (a *agent) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, part := range []func(context.Context) error{
 		a.assignments.Run, a.announcements.Run, a.facts.Run, a.volumes.Run, a.worker.Run, a.session.Run,
-		a.api.Run, a.serveTaskProxy, a.supervisor.Run,
+		a.api.Run, a.serveTaskProxy, a.supervisor.Run, a.load.run,
 	} {
 		g.Go(func() error { return part(ctx) })
 	}
@@ -140,6 +141,7 @@ func (a *agent) buildNetwork() (err error) {
 func (a *agent) buildSession() (err error) {
 	a.directories = a.newDirectories()
 	a.ledger = a.newLedger()
+	a.load = newLoadMeter(a)
 
 	withoutDisk := a.settings
 	withoutDisk.DataDir = "" // the free space of the test's machine must not matter
@@ -165,6 +167,7 @@ func (a *agent) buildSession() (err error) {
 		Watch:   a.facts.WatchSources,
 		Handler: sessionHandler{a.assignments, a},
 		Usage:   a.assignments.Gates,
+		Load:    a.load,
 		Connected: func(addr string) {
 			if addr != "" {
 				a.worker.ReportAll()

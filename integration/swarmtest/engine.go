@@ -36,6 +36,8 @@ func (c Container) Running() bool { return c.Node.engine.containers.Running(c.Ta
 //	exit CODE        it ends at once
 //	sleep DURATION   it then succeeds
 //	migrate VERSION  it succeeds after migrationTime, and its writes leave that Write.Schema
+//
+// With "memory MIB", it takes that much of Size.Memory.
 type engine struct {
 	worker.Executor
 	node       *Node

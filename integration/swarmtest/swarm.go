@@ -19,7 +19,11 @@ import (
 )
 
 // Size is the number of a swarm's nodes. They are named m1, m2, … and w1, w2, ….
-type Size struct{ Managers, Workers int }
+type Size struct {
+	Managers, Workers int
+	// Memory is what each machine has for containers, in bytes. With 0 it is unlimited, and not measured.
+	Memory int64
+}
 
 // Swarm is a running swarm. Methods that wait or cause faults are for the test's own goroutine.
 type Swarm struct {
@@ -35,6 +39,7 @@ type Swarm struct {
 // world is what a swarm shares with those that are recovered from its backups.
 type world struct {
 	dir      string
+	memory   int64 // see Size
 	history  *history
 	machines []*Node
 	watchers sync.WaitGroup
@@ -54,6 +59,7 @@ func Run(t *testing.T, size Size, scenario func(*Swarm)) {
 
 	inBubble(t, func(t *testing.T) {
 		w := &world{dir: dir, history: &history{began: time.Now()}}
+		w.memory = size.Memory
 		s := w.newSwarm(t, w.newNames("m", size.Managers), w.newNames("w", size.Workers))
 		t.Cleanup(s.stop)
 

@@ -14,6 +14,8 @@ type Memory struct {
 	Total, Available, Swap uint64
 	// Group is the directory of the control group that bounds Available; "" if the machine does.
 	Group string
+	// Uncertain is the part of Available that the kernel uses, and may or may not give back.
+	Uncertain uint64
 }
 
 // OwnMemory is ReadMemory within the limits of this process' control group and of those above it, as in a container.
@@ -32,10 +34,11 @@ func OwnMemory(root fs.FS) (m Memory) {
 		}
 		// The kernel drops caches before it ends a process. Version 1 does not say how much of the kernel's own memory
 		// is cache, so all of that counts as free.
-		var free, swap uint64
+		var free, swap, kernel uint64
 		if stat := Table(root, dir, "memory.stat"); version1 {
 			used := read("memory.usage_in_bytes")
-			caches := stat["total_active_file"] + stat["total_inactive_file"] + read("memory.kmem.usage_in_bytes")
+			kernel = read("memory.kmem.usage_in_bytes")
+			caches := stat["total_active_file"] + stat["total_inactive_file"] + kernel
 			free, swap = less(limit, less(used, caches)), m.Swap
 			if both := read("memory.memsw.limit_in_bytes"); both > 0 {
 				swap = less(less(both, limit), less(read("memory.memsw.usage_in_bytes"), used))
@@ -49,7 +52,7 @@ func OwnMemory(root fs.FS) (m Memory) {
 		}
 		m.Total, m.Swap = min(m.Total, limit), min(m.Swap, swap)
 		if free < m.Available {
-			m.Available, m.Group = free, dir
+			m.Available, m.Uncertain, m.Group = free, min(kernel, free), dir
 		}
 	}
 	return m

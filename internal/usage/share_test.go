@@ -21,7 +21,7 @@ func machine(cgroup, files string) fstest.MapFS {
 }
 
 func TestOwnMemory(t *testing.T) {
-	whole := Memory{1000 << 10, 800 << 10, 100 << 10, ""}
+	whole := Memory{1000 << 10, 800 << 10, 100 << 10, "", 0}
 	for name, c := range map[string]struct {
 		cgroup, files string
 		want          Memory
@@ -33,19 +33,19 @@ func TestOwnMemory(t *testing.T) {
 		"container": {"0::/", `memory.max 5000
 			memory.current 4000
 			memory.stat anon 1000;active_file 2000;inactive_file 900;slab_reclaimable 100
-			memory.swap.max 0`, Memory{5000, 4000, 0, cgroupRoot}},
+			memory.swap.max 0`, Memory{5000, 4000, 0, cgroupRoot, 0}},
 		"container, version 1": {"4:memory:/docker/id\n0::/", `memory/memory.limit_in_bytes 5000
 			memory/memory.usage_in_bytes 4000
 			memory/memory.stat total_active_file 2000;total_inactive_file 900
 			memory/memory.kmem.usage_in_bytes 100
 			memory/memory.memsw.limit_in_bytes 7000
-			memory/memory.memsw.usage_in_bytes 4500`, Memory{5000, 4000, 1500, cgroupRoot + "/memory"}},
+			memory/memory.memsw.usage_in_bytes 4500`, Memory{5000, 4000, 1500, cgroupRoot + "/memory", 100}},
 		"a fuller group above": {"0::/slice/unit", `slice/unit/memory.max 5000
 			slice/memory.max 9000
 			slice/memory.current 8000
-			slice/memory.swap.max max`, Memory{5000, 1000, 100 << 10, cgroupRoot + "/slice"}},
-		"a fuller machine": {"0::/", "memory.max 900000", Memory{900000, 800 << 10, 100 << 10, ""}},
-		"over the limit":   {"0::/", "memory.max 50\nmemory.current 60", Memory{50, 0, 100 << 10, cgroupRoot}},
+			slice/memory.swap.max max`, Memory{5000, 1000, 100 << 10, cgroupRoot + "/slice", 0}},
+		"a fuller machine": {"0::/", "memory.max 900000", Memory{900000, 800 << 10, 100 << 10, "", 0}},
+		"over the limit":   {"0::/", "memory.max 50\nmemory.current 60", Memory{50, 0, 100 << 10, cgroupRoot, 0}},
 	} {
 		if got := OwnMemory(machine(c.cgroup, c.files)); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)

@@ -10,6 +10,10 @@
 // arrive while the leader decides: the stack is stopped only when all nodes have closed their gates, and none has
 // reported a use up to then.
 //
+// The nodes' memory is a cache of stacks. A client or a job wakes a stack only into memory that is free, and idle
+// stacks begin closing early to free it: queue has the stacks that wait, room counts each node's memory, and
+// footprint.go says what a stack needs and holds.
+//
 // stack.decide is a function of the store, the nodes' Usage and the time, so a new leader continues where the last one
 // stopped. Keeper calls it for the stacks in which something has changed or is due.
 package sleep

@@ -41,8 +41,9 @@ type Keeper struct {
 // term is a Keeper's state during one Run.
 type term struct {
 	Keeper
-	wake   chan struct{}     // capacity 1: due has changed
-	causes map[string]string // of the last pass
+	wake  chan struct{} // capacity 1: due has changed
+	usage Usage         // of the last pass
+	queue *queue
 
 	mu sync.Mutex
 	// due has when each stack is to be checked next. watched are those whose tasks matter.
@@ -54,6 +55,7 @@ type term struct {
 func (k Keeper) Run(ctx context.Context) error {
 	k.Logger = cmp.Or(k.Logger, slog.New(slog.DiscardHandler)).With("component", "sleep")
 	t := &term{Keeper: k, wake: make(chan struct{}, 1), due: map[string]time.Time{}, watched: map[string]bool{}}
+	t.queue = newQueue(k.Logger)
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return k.Store.Follow(ctx, t.noteAll, t.noteCommits) })
@@ -123,13 +125,17 @@ func (t *term) noteLocked(stack string) {
 
 // await waits until a pass may have work. It returns false when ctx ends.
 func (t *term) await(ctx context.Context) bool {
-	var timer <-chan time.Time
 	t.mu.Lock()
-	if len(t.due) > 0 {
-		first := slices.MinFunc(slices.Collect(maps.Values(t.due)), time.Time.Compare)
-		timer = time.After(time.Until(first))
-	}
+	times := slices.Collect(maps.Values(t.due))
 	t.mu.Unlock()
+	if !t.queue.next.IsZero() {
+		times = append(times, t.queue.next)
+	}
+
+	var timer <-chan time.Time
+	if len(times) > 0 {
+		timer = time.After(time.Until(slices.MinFunc(times, time.Time.Compare)))
+	}
 
 	select {
 	case <-ctx.Done():
@@ -140,24 +146,37 @@ func (t *term) await(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// pass decides about the stacks that are due, or whose usage has changed.
+// pass decides about the stacks that are due, or whose usage has changed, and then about the room for those that wait.
 func (t *term) pass(ctx context.Context) {
-	usage, now := t.Nodes.Usage(), time.Now()
-	names := t.takeDue(usage, now)
-	if len(names) == 0 {
+	if !t.watchesAny() {
+		t.queue.next = time.Time{}
 		return
 	}
 
+	usage, now := t.Nodes.Usage(), time.Now()
+	names := t.takeDue(usage, now)
+
 	view := t.Store.View() // after takeDue: what changes later is due again
+	stacks := map[string]*stack{}
+	decided := func(name string) *stack {
+		if stacks[name] == nil {
+			stacks[name] = newStack(view, usage, now, name)
+			stacks[name].decide()
+		}
+		return stacks[name]
+	}
+	for _, name := range names {
+		t.queue.note(decided(name))
+	}
+	t.queue.serve(view, usage, now, decided)
+
 	var g errgroup.Group
 	g.SetLimit(maxProposals)
-	for _, name := range names {
-		st := &stack{view: view, usage: usage, now: now, name: name}
-		for _, s := range view.ServicesByStack(name) {
-			st.add(s)
+	for _, st := range stacks {
+		if len(st.ops) == 0 {
+			t.plan(st)
+			continue
 		}
-
-		st.decide()
 		g.Go(func() error {
 			t.commit(ctx, st)
 			t.plan(st)
@@ -167,22 +186,29 @@ func (t *term) pass(ctx context.Context) {
 	_ = g.Wait()
 }
 
+func (t *term) watchesAny() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.watched) > 0 || len(t.due) > 0
+}
+
 // takeDue returns the names of the stacks for a pass.
 func (t *term) takeDue(usage Usage, now time.Time) (names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	view := t.Store.View()
-	for _, causes := range []map[string]string{t.causes, usage.Causes} {
+	for _, causes := range []map[string]string{t.usage.Causes, usage.Causes} {
 		for id := range causes {
-			was, wasUsed := t.causes[id]
-			is, isUsed := usage.Causes[id]
-			if s := view.Service(id); s != nil && (was != is || wasUsed != isUsed) {
+			if usage.isSameFor(id, t.usage) {
+				continue
+			}
+			if s := view.Service(id); s != nil {
 				t.noteLocked(s.Spec.Labels[state.LabelStack])
 			}
 		}
 	}
-	t.causes = usage.Causes
+	t.usage = usage
 
 	for name, at := range t.due {
 		if !at.After(now) {
@@ -195,10 +221,6 @@ func (t *term) takeDue(usage Usage, now time.Time) (names []string) {
 
 // commit stores a decision. After a conflict, the other change makes the stack due again.
 func (t *term) commit(ctx context.Context, st *stack) {
-	if len(st.ops) == 0 {
-		return
-	}
-
 	_, err := t.Propose(ctx, state.Batch{Ops: st.ops, Time: st.now})
 	switch s := st.ops[0].Object.(*state.Service); {
 	case errors.Is(err, state.ErrSequence), ctx.Err() != nil:

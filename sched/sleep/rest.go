@@ -85,7 +85,7 @@ func (st *stack) tasksAreAtRest(s *state.Service) bool {
 	for _, t := range currentTasks(tasks) {
 		hasFailed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
 		isGivenUp := hasFailed && !s.Mode().PerNode() // the node of a global service may have left
-		if isGivenUp || (t.ShouldRun() && t.Status.State != swarm.TaskStateRunning) {
+		if isGivenUp || (t.ShouldRun() && t.Status.State != swarm.TaskStateRunning && !st.isDisplaced(t)) {
 			return false
 		}
 	}

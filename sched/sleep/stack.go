@@ -6,6 +6,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/cron"
+	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 const (
@@ -24,8 +25,18 @@ type stack struct {
 	services, temporary []*state.Service
 
 	ops []state.Op
+	// wanted is why a sleeping stack wakes up as soon as there is room for it (room.go), or "".
+	wanted string
 	// next is when the stack has to be checked again if nothing changes; zero is never.
 	next time.Time
+}
+
+func newStack(view state.View, usage Usage, now time.Time, name string) *stack {
+	st := &stack{view: view, usage: usage, now: now, name: name}
+	for _, s := range view.ServicesByStack(name) {
+		st.add(s)
+	}
+	return st
 }
 
 // add adds one of the stack's services. One that a user has stopped stays so, and does not count.
@@ -75,17 +86,27 @@ func (st *stack) sleepAfter() (longest time.Duration) {
 	return longest
 }
 
-// use reports whether a node has a client of the stack, and what one of them is.
-func (st *stack) use() (cause string, isUsed bool) {
+// wasUsed reports whether the stack has had a client within its idle time.
+func (st *stack) wasUsed() bool {
+	return slices.ContainsFunc(st.services, func(s *state.Service) bool {
+		_, wasUsed := st.usage.Causes[s.ID]
+		return wasUsed
+	})
+}
+
+// client reports whether a node has a client of the stack now, and what one of them is.
+func (st *stack) client() (cause string, hasOne bool) {
 	for _, s := range st.services {
-		c, ok := st.usage.Causes[s.ID]
-		cause, isUsed = max(cause, c), isUsed || ok
+		c, wasUsed := st.usage.Causes[s.ID]
+		if _, isIdle := st.usage.Idle[s.ID]; wasUsed && !isIdle {
+			cause, hasOne = max(cause, c), true
+		}
 	}
-	return cause, isUsed
+	return cause, hasOne
 }
 
 func (st *stack) whileAwake() {
-	if _, isUsed := st.use(); isUsed {
+	if st.wasUsed() {
 		return
 	}
 
@@ -95,8 +116,13 @@ func (st *stack) whileAwake() {
 	case !st.usage.Complete || !st.isAtRest():
 		st.checkAt(st.now.Add(restlessPoll))
 	default:
-		st.changeAll(func(s *state.Service) { st.enter(s, state.SleepClosing) })
+		st.close()
 	}
+}
+
+// close begins to put the stack to sleep.
+func (st *stack) close() {
+	st.changeAll(func(s *state.Service) { st.enter(s, state.SleepClosing) })
 }
 
 func (st *stack) whileClosing() {
@@ -107,10 +133,10 @@ func (st *stack) whileClosing() {
 		isWhole = isWhole && s.Sleep.Phase == state.SleepClosing && !s.UpdatedAt.After(s.Sleep.Since)
 		isOverdue = isOverdue || st.isOverdue(s)
 	}
-	_, isUsed := st.use()
+	_, hasClient := st.client()
 
 	switch {
-	case isUsed, !isWhole, isOverdue, st.sleepAfter() == 0, !st.isAtRest():
+	case hasClient, !isWhole, isOverdue, st.sleepAfter() == 0, !st.isAtRest():
 		for _, s := range st.services {
 			if s.Sleep.Phase == state.SleepClosing {
 				st.change(s, func(s *state.Service) { st.enter(s, "") })
@@ -119,6 +145,7 @@ func (st *stack) whileClosing() {
 	case st.usage.Complete && st.usage.Applied >= modified:
 		st.changeAll(func(s *state.Service) {
 			s.Stopped = st.now
+			st.rememberMemory(s)
 			st.enter(s, state.SleepAsleep)
 		})
 	default:
@@ -127,20 +154,38 @@ func (st *stack) whileClosing() {
 }
 
 func (st *stack) whileAsleep() {
-	cause := st.need()
-	if cause == "" {
+	if cause := st.command(); cause != "" {
+		st.wake(cause, nil)
 		return
 	}
 
-	for _, s := range st.services {
-		if s.Sleep.Phase == state.SleepAsleep {
-			st.change(s, func(s *state.Service) { s.Start(st.now, cause) })
+	st.wanted, _ = st.client()
+	for _, s := range slices.Concat(st.services, st.temporary) {
+		if st.wanted == "" && st.isDue(s) {
+			st.wanted = "job " + s.Spec.Name
 		}
 	}
 }
 
-// need returns why a sleeping stack has to wake up, or "".
-func (st *stack) need() (cause string) {
+// wake starts a sleeping stack. nodes has, by the IDs of services, where their only tasks have room.
+func (st *stack) wake(cause string, nodes map[string]string) {
+	for _, s := range st.services {
+		if s.Sleep.Phase != state.SleepAsleep {
+			continue
+		}
+
+		st.change(s, func(s *state.Service) {
+			s.Start(st.now, cause)
+			if feature.SleepMemory.At(st.view.Level()) {
+				s.Sleep.Node = nodes[s.ID]
+			}
+		})
+	}
+	st.wanted = ""
+}
+
+// command returns the change or the command for which a sleeping stack has to wake up at once, or "".
+func (st *stack) command() (cause string) {
 	for _, s := range st.services {
 		switch {
 		case s.Sleep.Phase == state.SleepWaking && s.Sleep.Cause != "":
@@ -153,9 +198,6 @@ func (st *stack) need() (cause string) {
 		return cause
 	}
 
-	if cause, _ := st.use(); cause != "" {
-		return cause
-	}
 	if slices.ContainsFunc(st.view.Deploys(st.name), (*state.Deploy).Unfinished) {
 		return "a deploy"
 	}
@@ -163,9 +205,6 @@ func (st *stack) need() (cause string) {
 		isCommand := func(t *state.Task) bool { return t.OneOff && !t.Files && isLive(t) }
 		if slices.ContainsFunc(st.view.TasksByService(s.ID), isCommand) {
 			return "a one-off command"
-		}
-		if st.isDue(s) {
-			return "job " + s.Spec.Name
 		}
 	}
 	return ""

@@ -92,6 +92,9 @@ func (w *world) decide() {
 		st.add(s)
 	}
 	st.decide()
+	if st.wanted != "" {
+		newRoom(st.view, st.usage).admit(st)
+	}
 	w.next = st.next
 	if len(st.ops) > 0 {
 		w.apply(st.ops...)

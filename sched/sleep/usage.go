@@ -9,12 +9,19 @@ type Usage struct {
 	Causes map[string]string
 	// Idle has those of them that have no client now, and when the last one left.
 	Idle map[string]time.Time
-	// Loads has the nodes that measure their memory, by their IDs.
+	// Loads has the nodes that have reported, by their IDs. The value is nil if a node does not measure its memory.
 	Loads map[string]*Load
 	// Complete is set if each node that is not down has reported.
 	Complete bool
 	// Applied is the index up to which the store is in effect on all those nodes. Causes has all uses before that.
 	Applied uint64
+}
+
+// isSameFor reports whether two reports agree about a service's clients.
+func (u Usage) isSameFor(service string, other Usage) bool {
+	cause, wasUsed := u.Causes[service]
+	otherCause, otherWasUsed := other.Causes[service]
+	return cause == otherCause && wasUsed == otherWasUsed && u.Idle[service].Equal(other.Idle[service])
 }
 
 // Load is the memory of a node, in bytes. It passes between versions of the program, and is never changed.

@@ -36,7 +36,6 @@ type UsageSource interface {
 
 // LoadSource has a node's memory. stats.LoadMeter implements it.
 type LoadSource interface {
-	// Load returns nil until there is a measurement.
 	Load() *sleep.Load
 	Changed() <-chan struct{}
 }
@@ -110,11 +109,11 @@ func (s *session) setUsage(reported *map[string]string, idle map[string]time.Tim
 // setLoad records the load in a node's message, unless it is nil. A node can speak only of its own tasks, and no figure
 // is above its memory.
 func (s *session) setLoad(load *sleep.Load) {
-	if load == nil {
+	if load == nil || load.Total <= 0 { // the latter if it cannot read /proc
 		return
 	}
 
-	load.Total = min(max(load.Total, 0), maxMemory)
+	load.Total = min(load.Total, maxMemory)
 	bound := func(bytes int64) int64 { return min(max(bytes, 0), load.Total) }
 	load.Available = bound(load.Available)
 
@@ -170,9 +169,7 @@ func (d *Dispatcher) Usage() sleep.Usage {
 		usage := s.usage
 		s.mu.Unlock()
 
-		if usage.load != nil {
-			u.Loads[node] = usage.load
-		}
+		u.Loads[node] = usage.load
 		for service, cause := range usage.causes {
 			if cause != "" && !t.assigner.Lists(node, service) {
 				cause = ""

@@ -20,7 +20,8 @@
 // sites.go, certificates.go and volumes.go have the metrics of those features. A metric about the node's own process
 // belongs in the metrics.go of the package that measures it.
 //
-// What runs: a Sampler has no goroutine. Collector.Run has one for the rounds, one that counts restarts in the store's
+// What runs: a Sampler has no goroutine, and a LoadMeter, which measures for stacks that sleep, has one.
+// Collector.Run has one for the rounds, one that counts restarts in the store's
 // changes, one for the metrics address, and one for each request for a report (fetches.go). Readers get the immutable
 // snapshot of the last round.
 //

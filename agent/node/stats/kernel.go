@@ -19,18 +19,26 @@ func since(now, before uint64) uint64 { return now - min(now, before) }
 // control group, because they also bind the containers.
 func readMachine(root fs.FS, builtin bool, r *Report) {
 	cpu := usage.ReadCPU(root)
-	total, available, _ := usage.ReadMemory(root)
+	memory := readMemory(root, builtin)
 	if builtin {
-		own := usage.OwnMemory(root)
-		total, available = own.Total, own.Available
 		if cores, busy, ok := usage.OwnCPU(root, cpu.Cores); ok {
 			cpu.Cores, cpu.Busy = cores, busy
 		}
 	}
 	r.Cores = uint16(cpu.Cores)
 	r.CPU = cpu.Busy
-	r.MemoryTotal = total
-	r.Memory = since(total, available)
+	r.MemoryTotal = memory.Total
+	r.Memory = since(memory.Total, memory.Available)
+}
+
+// readMemory returns the memory that the node's containers share.
+func readMemory(root fs.FS, builtin bool) usage.Memory {
+	if builtin {
+		return usage.OwnMemory(root)
+	}
+
+	total, available, swap := usage.ReadMemory(root)
+	return usage.Memory{Total: total, Available: available, Swap: swap}
 }
 
 // readCgroup measures a container by its control group, of either version. It reports whether the container has one of

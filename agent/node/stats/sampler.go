@@ -103,7 +103,7 @@ func (s *Sampler) measure(now time.Time, last *Report) *Report {
 	readings := map[string]reading{}
 	for id, c := range s.cfg.Containers() { // in random order, so each gets its turn
 		old := before[id]
-		use := s.resources(c, func(cpu, pages uint64) uint64 {
+		use := s.cfg.resources(c, func(cpu, pages uint64) uint64 {
 			m := s.readings[id]
 			isCurrent := pages > 0 && pages == m.pages && cpu == m.cpu && now.Sub(m.at) < memoryAge
 			isLate := time.Since(now) >= memoryTime
@@ -126,19 +126,19 @@ func (s *Sampler) measure(now time.Time, last *Report) *Report {
 
 // resources measures a container. The engine's process IDs may be those of another machine or namespace, so a PID is
 // trusted only if the container's ID is in the name of its control group, or in its parent's arguments.
-func (s *Sampler) resources(c Container, memory func(cpu, pages uint64) uint64) Resources {
+func (cfg *SamplerConfig) resources(c Container, memory func(cpu, pages uint64) uint64) Resources {
 	if c.PID <= 0 || c.ID == "" {
 		return Resources{}
 	}
-	if !s.cfg.Builtin {
-		if use, ok := readCgroup(s.cfg.Root, c); ok {
+	if !cfg.Builtin {
+		if use, ok := readCgroup(cfg.Root, c); ok {
 			return use
 		}
-		if !parentNames(s.cfg.Root, c) {
+		if !parentNames(cfg.Root, c) {
 			return Resources{}
 		}
 	}
-	use, pages := readProcesses(s.cfg.Root, c.PID)
+	use, pages := readProcesses(cfg.Root, c.PID)
 	use.Memory = memory(use.CPU, pages)
 	return use
 }

@@ -69,7 +69,7 @@ func TestResources(t *testing.T) {
 		"it has ended": {},
 	} {
 		s := testSampler(mapFS(c.files), nil)
-		equal(t, name, s.resources(Container{ID: "abc", PID: 7}, func(_, _ uint64) uint64 { return 77 }), c.want)
+		equal(t, name, s.cfg.resources(Container{ID: "abc", PID: 7}, func(_, _ uint64) uint64 { return 77 }), c.want)
 	}
 }
 
