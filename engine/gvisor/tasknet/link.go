@@ -24,12 +24,13 @@ type link struct {
 	vnet.Endpoint
 	fd    int
 	watch *watch
+	ids   fragmentIDs
 	// stalled is set while the node does not read, as during its restart. Then nobody waits for it.
 	stalled atomic.Bool
 }
 
 func newLink(d Device, w *watch) *link {
-	l := &link{fd: d.FD, watch: w}
+	l := &link{fd: d.FD, watch: w, ids: fragmentIDs{turn: make(chan struct{}, 1)}}
 	l.SetMTU(uint32(d.MTU))
 	return l
 }
@@ -46,6 +47,8 @@ func (l *link) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
 		if pb.TransportProtocolNumber == header.TCPProtocolNumber {
 			l.watch.sent(pb)
 		}
+		l.ids.number(pb)
+
 		var head [packet.VnetLen]byte
 		new(vnet.Header(pb)).Encode(head[:])
 		parts := vnet.AppendParts(append(make([][]byte, 0, 8), head[:]), pb)
