@@ -218,10 +218,12 @@ func (r rotations) restore(
 		started := swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: new(now(r.Clock))}
 		s.SetUpdate(started, message, reason.Message{})
 	}
-	return []state.Op{
+
+	ops := []state.Op{
 		{Action: state.Update, Object: s, Expected: old.Modified, SpecChange: true},
 		{Action: state.Create, Object: s.Revision()},
 	}
+	return append(ops, v.KeepFinished(old, s)...)
 }
 
 // rememberEarlier records the content of a version that was retired before the swarm kept such records, unless a later

@@ -1,6 +1,10 @@
 package state
 
-import "github.com/meshswarm/meshswarm/state/reason"
+import (
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/state/reason"
+)
 
 // This file says what it means when a task's program exits with code 0. The task's node decides, and records the
 // result in the task's last status, so the leader and all clients agree.
@@ -17,6 +21,50 @@ func (t *AssignedTask) MayFinish() bool {
 
 	hasClients := t.ServiceLabels[LabelWeb] != "" || len(portsOf(t.EndpointSpec)) > 0
 	return !hasClients && !t.Task.Served
+}
+
+// MayFinish is AssignedTask.MayFinish for a task that follows the service's spec.
+func (s *Service) MayFinish(t *Task) bool {
+	a := AssignedTask{Task: *t, Spec: s.Spec.TaskTemplate, EndpointSpec: s.Spec.EndpointSpec}
+	a.ServiceLabels = s.Spec.Labels
+	return a.MayFinish()
+}
+
+// Finished reports whether a task in a state, whose message has a code, has done the work of a service with this spec:
+// it has completed, and is not restarted.
+func Finished(spec *swarm.ServiceSpec, reached swarm.TaskState, message reason.Code) bool {
+	if reached != swarm.TaskStateComplete {
+		return false
+	}
+
+	policy := spec.TaskTemplate.RestartPolicy
+	if policy == nil {
+		return message == reason.RanOnce && MayExit(spec)
+	}
+	return policy.Condition == swarm.RestartPolicyConditionNone ||
+		policy.Condition == swarm.RestartPolicyConditionOnFailure
+}
+
+// HasFinished reports whether a task is a replica that has done the service's work.
+func (s *Service) HasFinished(t *Task) bool {
+	return t.IsReplica() && Finished(&s.Spec, t.Status.State, t.StatusMessage().Code)
+}
+
+// KeepFinished returns the ops for a change of a service that is no reason to do its work again. The tasks that have
+// finished with the old spec then count as tasks of the next one, so no update replaces them.
+func (v View) KeepFinished(old, next *Service) (ops []Op) {
+	current := old.Revision()
+	for _, t := range v.TasksByService(old.ID) {
+		r := v.Revision(old.ID, t.SpecVersion)
+		if !old.HasFinished(t) || r == nil || !SameButPlacement(r, current) {
+			continue
+		}
+
+		kept := t.Clone()
+		kept.SpecVersion = next.SpecVersion
+		ops = append(ops, Op{Action: Update, Object: kept, Expected: t.Modified})
+	}
+	return ops
 }
 
 // IsReplica reports whether the task is neither a job's, nor a hook, nor a one-off command.

@@ -36,16 +36,7 @@ func attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
 
 // Finished reports whether a task has done its service's work: it has completed, and is not restarted.
 func Finished(spec *swarm.ServiceSpec, t *swarm.Task) bool {
-	if t.Status.State != swarm.TaskStateComplete {
-		return false
-	}
-
-	policy := spec.TaskTemplate.RestartPolicy
-	if policy == nil {
-		return reason.TaskMessage(t).Code == reason.RanOnce && state.MayExit(spec)
-	}
-	return policy.Condition == swarm.RestartPolicyConditionNone ||
-		policy.Condition == swarm.RestartPolicyConditionOnFailure
+	return state.Finished(spec, t.Status.State, reason.TaskMessage(t).Code)
 }
 
 // Reason is why a task has ended.

@@ -31,7 +31,7 @@ func (st *stack) lastWork() (last time.Time) {
 			note(*u.CompletedAt)
 		}
 		for _, t := range st.view.TasksByService(s.ID) {
-			if t.Hook || s.Mode().Job() {
+			if t.Hook || s.Mode().Job() || s.HasFinished(t) {
 				note(t.AppliedAt)
 			} else if t.Crashes > 0 { // it has to show that it lasts
 				note(t.RunningAt)
@@ -74,7 +74,7 @@ func isChanging(s *state.Service) bool {
 // tasksAreAtRest reports whether each of a service's places has a task that runs, or one that has done its work.
 func (st *stack) tasksAreAtRest(s *state.Service) bool {
 	tasks := st.view.TasksByService(s.ID)
-	works := func(t *state.Task) bool { return isLive(t) && (t.Hook || s.Mode().Job()) }
+	works := func(t *state.Task) bool { return isLive(t) && (t.Hook || s.Mode().Job() || st.isCommand(s, t)) }
 	if slices.ContainsFunc(tasks, works) {
 		return false
 	}
@@ -90,6 +90,23 @@ func (st *stack) tasksAreAtRest(s *state.Service) bool {
 		}
 	}
 	return true
+}
+
+// longestCommand is how long a task that may be a command runs before it counts as a worker.
+const longestCommand = time.Hour
+
+// isCommand reports whether a live task is expected to end by itself. A worker that polls a queue looks the same as
+// such a command, except that it runs on. Once a sleep has stopped it, its successors do not have to show that again.
+func (st *stack) isCommand(s *state.Service, t *state.Task) bool {
+	hasRunOn := !t.RunningAt.IsZero() && st.now.Sub(t.RunningAt) >= longestCommand
+	if !s.MayFinish(t) || hasRunOn {
+		return false
+	}
+
+	history := st.view.TasksByService(s.ID)
+	wasStopped := slices.ContainsFunc(history, func(t *state.Task) bool { return t.Stopped })
+	sleepStoppedIt := wasStopped && !s.Sleep.Woken.IsZero()
+	return !sleepStoppedIt || slices.ContainsFunc(history, s.HasFinished)
 }
 
 // currentTasks returns the tasks that should run, and the last task of each other place that the service still has.

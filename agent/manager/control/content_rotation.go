@@ -59,7 +59,7 @@ func (r request) rotateContent(k state.Kind) (any, error) {
 		for _, s := range v.Services() {
 			isUsed := func(c state.Content) bool { return state.Uses(&s.Spec, k, c.Key()) }
 			if visibleService(s) && slices.ContainsFunc(replaced, isUsed) {
-				ops = append(ops, r.contentUpdate(s, replaced, next)...)
+				ops = append(ops, r.contentUpdate(v, s, replaced, next)...)
 				rotation.Services = append(rotation.Services, s.ID)
 			}
 		}
@@ -147,8 +147,10 @@ func retiredVersions(v state.View, of state.Content) (retired []state.Content) {
 }
 
 // contentUpdate returns the ops that switch a service from some versions of a secret or config to the next. It is a
-// normal update, except that a job does not run again for it.
-func (r request) contentUpdate(old *state.Service, replaced []state.Content, next state.Content) []state.Op {
+// normal update, except that neither a job nor a command that has finished runs again for it.
+func (r request) contentUpdate(
+	v state.View, old *state.Service, replaced []state.Content, next state.Content,
+) []state.Op {
 	s := old.Clone()
 	for _, c := range replaced {
 		state.Exchange(&s.Spec, c.Kind(), c.Key(), next.Key())
@@ -170,7 +172,7 @@ func (r request) contentUpdate(old *state.Service, replaced []state.Content, nex
 	if state.ModeOf(s.Spec.Mode).Job() {
 		s.JobStatus = old.Clone().JobStatus
 	}
-	return ops
+	return append(ops, v.KeepFinished(old, s)...)
 }
 
 // wasRotated reports whether a rotation has replaced the content that the client sends. It answers the same callers as
