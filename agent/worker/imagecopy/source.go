@@ -25,6 +25,8 @@ const (
 	// firstTimeout is how long the first byte may take, silentTimeout each later one.
 	firstTimeout  = 10 * time.Minute
 	silentTimeout = time.Minute
+	// downTimeout replaces both for a node that is down. It may only be cut off from the managers, and still send.
+	downTimeout = 5 * time.Second
 	// maxSize is the size of the largest image that is copied.
 	maxSize = 256 << 30
 	// progressEvery is how often the progress is reported.
@@ -117,7 +119,11 @@ func (x *Exchange) download(
 	}
 	src := &source{r: resp.Body, header: resp.Header}
 	var watching sync.WaitGroup
-	watching.Go(func() { src.watch(ctx, cancel, tell) })
+	isUp := func() bool {
+		_, isPeer := x.peer(from.addr)
+		return isPeer
+	}
+	watching.Go(func() { src.watch(ctx, cancel, isUp, tell) })
 	err = use(ctx, src)
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errSilent) {
 		err = cause
@@ -213,8 +219,9 @@ func (s *source) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// watch reports the progress, and cancels the transfer if the source is silent.
-func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, report func(*source)) {
+// watch reports the progress, and cancels the transfer if the source is silent. A node that the swarm counts as down
+// gets no time to prepare the image.
+func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, isUp func() bool, report func(*source)) {
 	last, moved := int64(0), time.Now()
 	report(s)
 	for now := range ctxtime.Ticks(ctx, progressEvery) {
@@ -222,6 +229,8 @@ func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, repo
 		switch n := s.n.Load(); {
 		case n != last || s.ended.Load(): // after the last byte, the engine may take its time
 			last, moved = n, now
+		case !isUp():
+			limit = downTimeout
 		case n == 0:
 			limit = firstTimeout
 		}
