@@ -43,6 +43,17 @@ type NodeClaim struct {
 	Node *Node
 }
 
+// IsMountedBy reports whether the next task of the claim's slot would make the claim again on its node.
+func (c NodeClaim) IsMountedBy(s *Service) bool {
+	return slices.Contains(nextClaims(s, c.Slot, c.Node), c.Claim)
+}
+
+// nextClaims returns what the next task of a slot would claim on a node.
+func nextClaims(s *Service, slot int, n *Node) []Claim {
+	next := &Task{ServiceID: s.ID, ServiceName: s.Spec.Name, Slot: slot}
+	return TaskClaims(next, s, s.Spec.TaskTemplate.ContainerSpec, n)
+}
+
 // TaskClaims returns what a task of a service claims on a node, if it has the container c: its named volumes, its
 // directories with data, and the kept volumes that the node has reported.
 func TaskClaims(t *Task, s *Service, c *swarm.ContainerSpec, n *Node) (claims []Claim) {

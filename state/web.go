@@ -120,6 +120,9 @@ type AssignedWeb struct {
 	Pools []netip.Prefix `json:"Pools,omitempty"`
 	// Challenges is View.NeedsChallenges. Sites may then be empty.
 	Challenges bool `json:"Challenges,omitempty"`
+	// Unavailable makes the node answer with an error, when it answers for the service's passive sites. It is never set
+	// for a service without one.
+	Unavailable bool `json:"Unavailable,omitempty"`
 }
 
 // Ports returns the ports that all nodes open for the service.
@@ -139,6 +142,9 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings(), Inherits: true, Challenges: challenges}
 	if s.AllowsByPool && slices.ContainsFunc(sites, func(site sitespec.Site) bool { return site.Allow != "" }) {
 		w.Pools = v.ownSubnets()
+	}
+	if slices.ContainsFunc(sites, func(site sitespec.Site) bool { return site.Passive }) {
+		w.Unavailable = v.isUnavailable(s)
 	}
 
 	for _, site := range sites {

@@ -43,6 +43,7 @@ type exchange struct {
 	written int64
 	// limited is set if a rate limit has refused the request. unlogged keeps it out of the logs.
 	limited, unlogged bool
+	stoodIn           bool // the node has answered for a passive site
 }
 
 // overloaded reports whether the request has failed because this node, or the task's, has no memory for it.
@@ -53,12 +54,15 @@ func (e *exchange) overloaded() bool {
 // count notes the status, once.
 func (e *exchange) count(status int) {
 	switch {
-	case e.status != 0 || e.site == nil:
+	case e.status != 0 || e.site == nil || e.stoodIn:
 	case e.limited: // it says nothing about the site's latency or health
 		e.site.counters.limited.Add(1)
 	default:
 		if status >= http.StatusInternalServerError {
 			e.noteFailure(status)
+		}
+		if e.site.Passive {
+			e.notePassive(status)
 		}
 		e.site.counters.add(status, time.Since(e.began))
 	}

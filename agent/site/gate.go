@@ -7,17 +7,30 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/gate"
 )
 
-// passGate counts the request as a client of a site's service, and waits while that sleeps or starts. Unless it returns
-// an error, the caller has to leave the gate.
-func (e *exchange) passGate(to *site) (*gate.Gate, error) {
+// gateOf returns the gate between the request's client and a site's service, or nil. to may be nil.
+func (e *exchange) gateOf(to *site) *gate.Gate {
 	var task netip.Addr
 	if e.isTask() {
 		task = e.conn.addr
 	}
+	return e.server.cfg.Gates.Of(to.serviceID(), task)
+}
 
-	g := e.server.cfg.Gates.Of(to.service, task)
+// passGate counts the request as a client of a site's service, and waits while that sleeps or starts. Unless it returns
+// an error, the caller has to leave the gate. A request to a passive site is not counted, and gets errAsleep instead of
+// waiting.
+func (e *exchange) passGate(to *site) (*gate.Gate, error) {
+	g := e.gateOf(to)
+	if e.site.Passive {
+		if !g.IsOpen() {
+			return nil, errAsleep
+		}
+		return nil, nil
+	}
+
 	cause := func() string { return fmt.Sprintf("a request to %s from %s", e.site.Route(), e.clientAddr()) }
 	if err := g.Pass(e.in.Context(), cause); err != nil {
+		e.Header().Set("Retry-After", retryAfter)
 		return nil, fmt.Errorf("%w: %w", errNoTask, err)
 	}
 	return g, nil

@@ -43,6 +43,8 @@ type pool struct {
 	serving atomic.Pointer[serving]
 	// answered is when a task has last answered a request, in nanoseconds since processStart.
 	answered atomic.Int64
+	// failing is set if the tasks of a passive site have failed its last request, and no task has joined them since.
+	failing atomic.Bool
 	// awaitsStart is set while the service sleeps or wakes up. Only follow uses it.
 	awaitsStart bool
 }
@@ -84,6 +86,11 @@ func (p *pool) set(tasks []*task, others bool) {
 	if same && (!last.replacing || last.others == others) {
 		return
 	}
+
+	if last != nil && slices.ContainsFunc(tasks, func(t *task) bool { return !slices.Contains(last.tasks, t) }) {
+		p.failing.Store(false)
+	}
+
 	next := &serving{tasks: tasks, since: time.Now(), others: others, outdated: make(chan struct{})}
 	if same {
 		next.since = last.since
@@ -104,10 +111,10 @@ func (p *pool) set(tasks []*task, others bool) {
 }
 
 // follow calls set, and ends the hold after a start that has failed. The stop of a stack begins a hold, as an update
-// does, but its clients have already waited at the gate. sleep may be nil. Calls must not overlap.
-func (p *pool) follow(tasks []*task, others bool, sleep *state.AssignedSleep) {
+// does, but its clients have already waited at the gate. Calls must not overlap.
+func (p *pool) follow(tasks []*task, others bool, phase state.SleepPhase) {
 	before, hasAwaited := p.serving.Load(), p.awaitsStart
-	p.awaitsStart = sleep != nil && (sleep.Phase == state.SleepAsleep || sleep.Phase == state.SleepWaking)
+	p.awaitsStart = phase == state.SleepAsleep || phase == state.SleepWaking
 	p.set(tasks, others)
 
 	startHasEnded := hasAwaited && !p.awaitsStart

@@ -23,7 +23,12 @@ func (e *exchange) proxy() {
 		e.page(http.StatusBadRequest)
 		return
 	}
+
 	g, err := e.passGate(e.site)
+	if errors.Is(err, errAsleep) {
+		e.standIn()
+		return
+	}
 	if err != nil {
 		e.fail(err)
 		return

@@ -38,6 +38,7 @@ type site struct {
 	assigned *state.AssignedWeb
 	// stack and serviceName are recorded with the site's requests.
 	stack, serviceName string
+	phase              state.SleepPhase // the service's
 }
 
 // serviceID returns "" for nil.
@@ -92,7 +93,7 @@ func (s *Server) Assign(a state.Assignments) {
 				}
 			}
 			hasOthers := len(endpoints[site.service]) > len(serving)
-			site.pool.follow(serving, hasOthers, a.Services[site.service].Sleep)
+			site.pool.follow(serving, hasOthers, site.phase)
 		}
 	}
 	next.prepareGuards(a.Nodes)
@@ -130,6 +131,9 @@ func (rs *routes) addSites(service string, assigned *state.AssignedService, last
 	for i := range web.Sites {
 		s := &site{Site: &web.Sites[i], service: service, assigned: web}
 		s.stack, s.serviceName = assigned.Stack, assigned.Name
+		if assigned.Sleep != nil {
+			s.phase = assigned.Sleep.Phase
+		}
 		if old := last.find(s.Host, s.Path); old != nil && old.Route() == s.Route() {
 			s.counters, s.pool = old.counters, old.pool
 		} else {

@@ -19,6 +19,7 @@ var (
 	siteRoute = []string{"host", "path", "port"}
 	siteFlags = []string{
 		"http", "strip", "h2c", "log", "standby", "tls", "sticky", "compress", "hsts", "default", "dns", "public",
+		"passive",
 	}
 	siteTexts = []string{"redirect", "auth", "cert", "key", "timeout", "auth_url", "status", "max_body", "rate"}
 	siteLists = []string{"allow", "auth_headers"}

@@ -70,6 +70,17 @@ func (g *Gate) Enter(cause Cause) (open bool) {
 	return g.opened == nil
 }
 
+// IsOpen reports whether a client would pass now. It counts nothing.
+func (g *Gate) IsOpen() bool {
+	if g == nil {
+		return true
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	return g.opened == nil
+}
+
 // Leave ends what Enter has begun.
 func (g *Gate) Leave() {
 	if g == nil {

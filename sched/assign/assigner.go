@@ -114,6 +114,10 @@ func (a *Assigner) Apply(commits []state.Commit) (affected []string) {
 			d.note(v, change)
 		}
 	}
+	if d.dataNodes {
+		d.noteSites(v, ",passive")
+	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if d.ingress {

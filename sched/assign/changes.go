@@ -14,6 +14,8 @@ type dirty struct {
 	networks, nodes, services, tasks, sets map[string]struct{}
 	// ingress is set if an ingress network was created or removed, on which all rows may depend.
 	ingress bool
+	// dataNodes is set if a stack may have lost or regained a node of its data, which passive sites tell their clients.
+	dataNodes bool
 }
 
 func newDirty() *dirty {
@@ -29,6 +31,8 @@ func (d *dirty) note(v state.View, c state.Change) {
 		d.tasks[o.ID] = struct{}{}
 	case *state.VolumeSet:
 		d.sets[o.ID] = struct{}{}
+		old, _ := c.Old.(*state.VolumeSet)
+		d.dataNodes = d.dataNodes || old == nil || c.New == nil || old.Holder != o.Holder
 	case *state.Network:
 		d.networks[o.ID] = struct{}{}
 		old, _ := c.Old.(*state.Network)
@@ -42,6 +46,7 @@ func (d *dirty) note(v state.View, c state.Change) {
 		if old == nil || next == nil || !sameNodeForTasks(old, next) {
 			tasks = v.TasksByNode(o.ID)
 		}
+		d.dataNodes = d.dataNodes || !sameNodeForData(old, next)
 	case *state.Service:
 		d.services[o.ID] = struct{}{}
 		old, _ := c.Old.(*state.Service)
@@ -49,11 +54,13 @@ func (d *dirty) note(v state.View, c state.Change) {
 		if old == nil || next == nil || !sameServiceForTasks(old, next) {
 			tasks = v.TasksByService(o.ID)
 		}
+		d.dataNodes = d.dataNodes || next == nil || next.PendingDelete
 	case *state.Cluster:
 		old, _ := c.Old.(*state.Cluster)
 		if old == nil || !sameClusterForSites(old, o) {
 			d.noteSites(v, "")
 		}
+		d.dataNodes = d.dataNodes || old == nil || !slices.Equal(old.LostVolumes, o.LostVolumes)
 		if old.IsOnHold() != o.IsOnHold() {
 			tasks = v.Tasks()
 		}
@@ -81,6 +88,14 @@ func sameClusterForSites(a, b *state.Cluster) bool {
 func sameNodeForTasks(a, b *state.Node) bool {
 	x, y := &a.Description, &b.Description
 	return down(a) == down(b) && x.Hostname == y.Hostname && x.Platform == y.Platform
+}
+
+// sameNodeForData reports whether the same data is within reach with both versions of a node, which may be nil.
+func sameNodeForData(a, b *state.Node) bool {
+	if a == nil || b == nil {
+		return false
+	}
+	return a.TakesTasks() == b.TakesTasks() && slices.Equal(a.Claims, b.Claims)
 }
 
 // sameServiceForTasks is sameNodeForTasks for a service.

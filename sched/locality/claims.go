@@ -120,12 +120,6 @@ func (m *Map) PlacingClaims(s *state.Service) []state.NodeClaim {
 
 	return slices.DeleteFunc(m.inventory.Claims(s.Spec.Name), func(c state.NodeClaim) bool {
 		isUnreported := c.Kind != "" && len(m.inventory.Claimed(c)) == 0
-		return isUnreported || m.view.VolumeSetOf(c.Name) != nil || !isMounted(s, c)
+		return isUnreported || m.view.VolumeSetOf(c.Name) != nil || !c.IsMountedBy(s)
 	})
-}
-
-// isMounted reports whether the next task of a claim's slot would make the claim again on its node.
-func isMounted(s *state.Service, c state.NodeClaim) bool {
-	next := &state.Task{ServiceID: s.ID, ServiceName: s.Spec.Name, Slot: c.Slot}
-	return slices.Contains(state.TaskClaims(next, s, s.Spec.TaskTemplate.ContainerSpec, c.Node), c.Claim)
 }

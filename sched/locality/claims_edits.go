@@ -249,7 +249,7 @@ func (m *Map) lasts(c state.NodeClaim) bool {
 		return set != nil && set.Holder == c.Node.ID
 	case state.PathDirectory:
 		s := m.serviceNamed(c.Service)
-		return s != nil && isMounted(s, c)
+		return s != nil && c.IsMountedBy(s)
 	}
 
 	isOfSlot := func(name string) bool { return state.IsKeptBy(name, c.Service, c.Slot) }

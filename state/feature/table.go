@@ -11,6 +11,7 @@ var table = []*Feature{
 	FixedAddresses,
 	GuardedPorts,
 	LastingClaims,
+	PassiveSites,
 	StackInputs,
 	StoreLosses,
 	UnnamedInUpdates,
@@ -38,6 +39,9 @@ var LastingClaims = &Feature{Since: 8, name: "a claim that outlasts its tasks"}
 
 // SleepMemory is the record of what a sleeping service has used, and of the node that has room for it.
 var SleepMemory = &Feature{Since: 8, name: "the record of a sleeping stack's memory"}
+
+// PassiveSites answer monitors without waking their stack.
+var PassiveSites = &Feature{Since: 8, name: "a passive site", SiteOptions: []string{"passive"}}
 
 // StackInputs is the record of the files, the variables and the Git commit that a stack is deployed from.
 var StackInputs = &Feature{Since: 8, name: "the record of a stack's files"}

@@ -72,6 +72,7 @@ var siteOptions = []siteOption{
 	{"max-body", "SIZE", func(s *Site) any { return &s.MaxBody }, parseSize},
 	{"rate", "N/m", func(s *Site) any { return &s.Rate }, parseRate},
 	{"public", "", func(s *Site) any { return &s.Public }, nil},
+	{"passive", "", func(s *Site) any { return &s.Passive }, nil},
 }
 
 // OptionNames returns the names of all options, in the order in which they are written.
@@ -335,6 +336,9 @@ func (s Site) Check() error {
 		return errors.New("it would redirect to itself")
 	case s.Strip && s.Path == "":
 		return errors.New("strip needs a path to take off")
+	case s.Passive && s.Path == "":
+		return fmt.Errorf("with passive, no visitor would wake the stack: give it to a second site for the path that "+
+			"your monitor requests, as in %s/health:%d,passive", s.Host, s.Port)
 	case s.Key != "" && s.Cert == "":
 		return errors.New("key needs cert=SECRET, too")
 	case s.HTTP && s.Cert != "":
@@ -368,6 +372,8 @@ func (s Site) checkRedirect() error {
 		return errors.New("a redirect reads no body: leave out max-body")
 	case s.Rate != "":
 		return errors.New("a redirect reaches no task: leave out rate")
+	case s.Passive:
+		return errors.New("a redirect never wakes a stack: leave out passive")
 	}
 	return nil
 }

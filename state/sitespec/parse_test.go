@@ -14,6 +14,7 @@ func TestParseSites(t *testing.T) {
 		"www.a.test,redirect=A.test":               "www.a.test,redirect=a.test",
 		"192.0.2.1:80,http":                        "192.0.2.1:80,http",
 
+		"a.test/health/:80,passive,public":          "a.test/health:80,public,passive",
 		"*.A.test:80,dns,timeout=90s":               "*.a.test:80,timeout=1m30s,dns",
 		"a.test:80,allow=10.0.0.0/8,allow=::1":      "a.test:80,allow=10.0.0.0/8,allow=::1/128",
 		`a.test:80,header="x-a: b, \"c\"" b.test:1`: `a.test:80,header="X-A:b, \"c\"" b.test:1`,
@@ -23,26 +24,29 @@ func TestParseSites(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"a.test":                    "add the port on which the tasks listen, as in a.test:8080",
-		"https://a.test:80":         "leave out http://",
-		"a.test:80/api":             "write HOST[/PATH]:PORT",
-		"a.test:0":                  "write HOST[/PATH]:PORT",
-		":80":                       "a host name has",
-		"bücher.test:80":            "xn--",
-		"a.*.test:80":               "only for the first label",
-		"a.test/a/../b:80":          "the path is a prefix",
-		"a.test//:80":               "the path is a prefix",
-		"a.test:80,b.test:80":       `unknown option "b.test:80"`,
-		"a.test:80,http=no":         "takes no value",
-		"a.test:80,auth":            "needs a value",
-		"a.test:80,auth=a,auth=b":   "twice",
-		"a.test:80,strip":           "needs a path",
-		"a.test:80,key=k":           "needs cert",
-		"a.test:80,http,cert=c":     "has no certificate",
-		"a.test:80,redirect=b.test": "reaches no task",
-		"a.test,redirect=a.test":    "to itself",
-		"192.0.2.1:80":              "needs a host name",
-		"a.test:80 A.test/:81":      "listed twice",
+		"a.test":                           "add the port on which the tasks listen, as in a.test:8080",
+		"https://a.test:80":                "leave out http://",
+		"a.test:80/api":                    "write HOST[/PATH]:PORT",
+		"a.test:0":                         "write HOST[/PATH]:PORT",
+		":80":                              "a host name has",
+		"bücher.test:80":                   "xn--",
+		"a.*.test:80":                      "only for the first label",
+		"a.test/a/../b:80":                 "the path is a prefix",
+		"a.test//:80":                      "the path is a prefix",
+		"a.test:80,b.test:80":              `unknown option "b.test:80"`,
+		"a.test:80,http=no":                "takes no value",
+		"a.test:80,auth":                   "needs a value",
+		"a.test:80,auth=a,auth=b":          "twice",
+		"a.test:80,strip":                  "needs a path",
+		"a.test/:80,passive":               "as in a.test/health:80,passive",
+		"a.test/x,status=404,passive":      "leave out passive",
+		"a.test/x,redirect=b.test,passive": "leave out passive",
+		"a.test:80,key=k":                  "needs cert",
+		"a.test:80,http,cert=c":            "has no certificate",
+		"a.test:80,redirect=b.test":        "reaches no task",
+		"a.test,redirect=a.test":           "to itself",
+		"192.0.2.1:80":                     "needs a host name",
+		"a.test:80 A.test/:81":             "listed twice",
 	} {
 		if _, err := ParseSites(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
@@ -56,6 +60,7 @@ func FuzzParseSites(f *testing.F) {
 	f.Add(`*.a.test:80,tls,timeout=90s,allow=::1,header="A:b, \"c\"",request-header=B: b.test:1,auth-url=http://a/?b`)
 	f.Add("a.test:80,http,max-body=1.5MB a.test/metrics,status=404")
 	f.Add("a.test:80,rate=0600/m a.test/login:80,rate=1/h")
+	f.Add("a.test:80,auth=u a.test/health:80,passive,public")
 	f.Fuzz(func(t *testing.T, text string) {
 		sites, err := ParseSites(text)
 		again, errAgain := ParseSites(FormatSites(sites))

@@ -79,6 +79,8 @@ type Site struct {
 	Rate string `json:"Rate,omitempty"`
 	// Public: the site has only its own guards, inherits none, and admits public clients to a private domain.
 	Public bool `json:"Public,omitempty"`
+	// Passive: requests neither wake a sleeping stack nor keep it awake. While it sleeps, the node answers them.
+	Passive bool `json:"Passive,omitempty"`
 }
 
 // SiteError says which site an error is about, so that a command can point at its line in a Compose file. It adds

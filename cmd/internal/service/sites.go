@@ -18,7 +18,7 @@ import (
 )
 
 const webUsage = "HOST[/PATH]:PORT[,OPTION…], HOST,redirect=HOST or HOST[/PATH],status=CODE. Options: http, strip, " +
-	"h2c, tls, log, standby, sticky, compress, hsts, default, dns, public, timeout=DURATION, max-body=SIZE, " +
+	"h2c, tls, log, standby, sticky, compress, hsts, default, dns, public, passive, timeout=DURATION, max-body=SIZE, " +
 	`rate=N/m, auth=SECRET, cert=SECRET, key=SECRET, allow=SUBNET, header="NAME:VALUE", ` +
 	`request-header="NAME:VALUE", auth-url=URL, auth-header=NAME`
 

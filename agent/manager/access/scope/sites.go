@@ -175,7 +175,7 @@ func unlistedOptions(s sitespec.Site) string {
 		Standby: s.Standby, Redirect: s.Redirect, Auth: s.Auth, Cert: s.Cert, Key: s.Key, TLS: s.TLS, Sticky: s.Sticky,
 		Timeout: s.Timeout, Compress: s.Compress, HSTS: s.HSTS, Headers: s.Headers, RequestHeaders: s.RequestHeaders,
 		Allow: s.Allow, AuthURL: s.AuthURL, AuthHeaders: s.AuthHeaders, DNS: s.DNS, Status: s.Status,
-		MaxBody: s.MaxBody, Rate: s.Rate, Public: s.Public,
+		MaxBody: s.MaxBody, Rate: s.Rate, Public: s.Public, Passive: s.Passive,
 	}
 	if free == s {
 		return ""
