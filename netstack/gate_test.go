@@ -1,12 +1,15 @@
 package netstack
 
 import (
+	"io"
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/tcpconn"
 	"github.com/meshswarm/meshswarm/internal/testing/polltest"
 	"github.com/meshswarm/meshswarm/netstack/gate"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
@@ -147,4 +150,47 @@ func TestClientOfAVIPWaitsAtTheGate(t *testing.T) {
 func causesOf(gates *gate.Set) map[string]string {
 	causes, _ := gates.Usage()
 	return causes
+}
+
+func TestClientsThatHaveLeftLockNobodyOut(t *testing.T) {
+	gates, port, wake, _ := sleepingPort(t, "tcp")
+	halfClosed := dialPublished(t, port)
+	if _, err := halfClosed.Write([]byte("request")); err != nil {
+		t.Fatal(err)
+	}
+	_ = halfClosed.CloseWrite()
+	awaitCause(t, gates, "/tcp from ")
+
+	// They close only their halves, so that the test sees when the gate is full.
+	const surplus = 20
+	var dropped atomic.Int32
+	for range gate.MaxWaiting - 1 + surplus {
+		c := dialPublished(t, port)
+		_ = c.CloseWrite()
+		go func() {
+			if _, err := c.Read(make([]byte, 1)); err != nil {
+				dropped.Add(1)
+			}
+			_ = c.Close()
+		}()
+	}
+	polltest.Until(t, "the gate is full", func() bool { return dropped.Load() == surplus })
+
+	visitor := dialPublished(t, port)
+	polltest.Until(t, "one more yields", func() bool { return dropped.Load() == surplus+1 })
+
+	wake()
+	who(t, visitor)
+	if got, err := io.ReadAll(halfClosed); err != nil || !strings.HasSuffix(string(got), "request") {
+		t.Errorf("the client that has closed its half gets %q, %v", got, err)
+	}
+}
+
+func TestClientThatResetsIsNoLongerAUse(t *testing.T) {
+	gates, port, _, _ := sleepingPort(t, "tcp")
+	c := dialPublished(t, port)
+	awaitCause(t, gates, "/tcp from ")
+
+	tcpconn.Abort(c)
+	awaitUnused(t, gates)
 }

@@ -5,12 +5,23 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/gate"
 )
 
 // gateOf returns the gate before a service's published ports, or nil.
 func (p *publisher) gateOf(service string) *gate.Gate {
 	return p.run.proxy.cfg.Gates.Of(service, netip.Addr{})
+}
+
+// admitClient is proxyRun.admit for a client of a service, which may take the place of one that waits at its gate.
+func (p *publisher) admitClient(claim budget.Claim) bool {
+	if !p.gateOf(claim.Service).Displace(p.run.proxy.budget, claim) {
+		return p.run.admit(claim)
+	}
+
+	p.run.admitted.Add(1)
+	return true
 }
 
 // cause describes a client of the port.

@@ -66,7 +66,7 @@ func (p *publishedPort) serve(client duplex) {
 	from := addrPortOf(client.RemoteAddr())
 	table := p.table.Load()
 	claim := budget.Claim{Service: table.serviceID, Client: from.Addr(), Bytes: hostSpliceCost, Files: 1}
-	if !pub.run.admit(claim) { // not the service's refusal, so its traffic does not count it
+	if !pub.admitClient(claim) { // not the service's refusal, so its traffic does not count it
 		result.WithLabelValues("tcp", "limit").Inc()
 		client.abort()
 		return
@@ -78,7 +78,9 @@ func (p *publishedPort) serve(client duplex) {
 	var err error
 	g := pub.gateOf(table.serviceID)
 	if !g.Enter(p.cause(from)) {
-		err = g.Wait(pub.run.ctx)
+		ends, stop := tcpconn.Watch(client)
+		err = g.WaitWatching(pub.run.ctx, ends)
+		stop()
 	}
 	if err == nil {
 		conn, _ := client.(*hostConn)
@@ -86,9 +88,11 @@ func (p *publishedPort) serve(client duplex) {
 	}
 	if err != nil {
 		g.Leave()
-		if errors.Is(err, budget.ErrExhausted) || errors.Is(err, gate.ErrCrowded) { // the former on the task's node
+		switch {
+		case errors.Is(err, gate.ErrLeft): // nobody has refused it
+		case errors.Is(err, budget.ErrExhausted), errors.Is(err, gate.ErrCrowded): // the former on the task's node
 			result.WithLabelValues("tcp", "limit").Inc()
-		} else {
+		default:
 			pub.run.proxy.log.Debug("no backend for a client of a published port", "port", p.key, "err", err)
 			result.WithLabelValues("tcp", "none").Inc()
 			table.traffic.addRefusal()

@@ -3,7 +3,9 @@ package site
 import (
 	"fmt"
 	"net/netip"
+	"time"
 
+	"github.com/meshswarm/meshswarm/internal/tcpconn"
 	"github.com/meshswarm/meshswarm/netstack/gate"
 )
 
@@ -29,9 +31,29 @@ func (e *exchange) passGate(to *site) (*gate.Gate, error) {
 	}
 
 	cause := func() string { return fmt.Sprintf("a request to %s from %s", e.site.Route(), e.clientAddr()) }
-	if err := g.Pass(e.in.Context(), cause); err != nil {
+	if g.Enter(cause) {
+		return g, nil
+	}
+
+	if err := e.waitAt(g); err != nil {
+		g.Leave()
 		e.Header().Set("Retry-After", retryAfter)
 		return nil, fmt.Errorf("%w: %w", errNoTask, err)
 	}
 	return g, nil
+}
+
+// waitAt waits at a closed gate. net/http ends the context of a request whose client has left, but with HTTP/1 only
+// once the body has been read.
+func (e *exchange) waitAt(g *gate.Gate) error {
+	if !e.bodyUnread() || !e.body.http1 {
+		return g.Wait(e.in.Context())
+	}
+
+	ends, stop := tcpconn.Watch(e.conn)
+	err := g.WaitWatching(e.in.Context(), ends)
+	stop()
+
+	e.body.setDeadline(time.Now().Add(e.body.stall))
+	return err
 }

@@ -70,7 +70,7 @@ func (e *exchange) reserve() bool {
 		cost += bodyCost
 	}
 	claim := e.server.claimOf(e.site.serviceID(), e.clientAddr(), cost)
-	if !e.server.take(claim) {
+	if !e.gateOf(e.site).Displace(e.server.cfg.Budget, claim) && !e.server.take(claim) {
 		return false
 	}
 	e.claim = claim

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/meshswarm/meshswarm/internal/tcpconn"
+	"github.com/meshswarm/meshswarm/netstack/gate"
 )
 
 // proxy passes the request to a task, and the response to the client. If the task's response breaks off, it aborts the
@@ -165,7 +166,7 @@ func (e *exchange) fail(err error) {
 		e.page(http.StatusRequestTimeout)
 	case context.Cause(e.in.Context()) == errParked:
 		e.page(http.StatusServiceUnavailable)
-	case e.in.Context().Err() != nil:
+	case e.in.Context().Err() != nil, errors.Is(err, gate.ErrLeft):
 		e.count(statusClientLeft)
 		panic(http.ErrAbortHandler) // a client that has closed only its half must not read an empty 200
 	case e.body != nil && e.body.broken.Load():

@@ -1,5 +1,6 @@
 // Package tcpconn ends TCP connections with a reset, whatever they are wrapped in. A proxy must do that when the other
-// side has broken, or its peer would take half a transfer for a whole one.
+// side has broken, or its peer would take half a transfer for a whole one. It also watches for the end of a
+// connection that has to wait.
 package tcpconn
 
 import (

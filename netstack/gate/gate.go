@@ -1,28 +1,13 @@
 package gate
 
 import (
-	"context"
-	"errors"
 	"sync"
 	"time"
 )
 
-const (
-	// Patience is how long a client waits at most.
-	Patience = 3 * time.Minute
-	// MaxWaiting limits the clients that wait at one gate.
-	MaxWaiting = 1024
-	// Linger is how long a service is in use after its last client has left, because the next request of a page or of a
-	// script follows soon. After that it is idle.
-	Linger = 5 * time.Second
-)
-
-// The errors of Gate.Wait, besides that of its context.
-var (
-	ErrCrowded  = errors.New("too many clients wait for the service to start")
-	ErrTimeout  = errors.New("the service has not started in time")
-	ErrReplaced = errors.New("another agent has taken over before the service has started")
-)
+// Linger is how long a service is in use after its last client has left, because the next request of a page or of a
+// script follows soon. After that it is idle.
+const Linger = 5 * time.Second
 
 // Spec is what a gate has to do.
 type Spec struct {
@@ -49,7 +34,7 @@ type Gate struct {
 	mu      sync.Mutex
 	spec    Spec
 	opened  chan struct{} // nil while the gate is open; closed when it opens
-	waiting int
+	queue   queue
 	clients int         // also those that wait
 	left    time.Time   // when the last one left
 	use     *use        // as in the set's report; nil if it is not there
@@ -97,60 +82,6 @@ func (g *Gate) Leave() {
 	if g.use != nil && g.idle == nil {
 		g.idle = time.AfterFunc(min(Linger, g.spec.Idle), g.checkIdle)
 	}
-}
-
-// Wait returns nil when the gate opens, or is open.
-func (g *Gate) Wait(ctx context.Context) error {
-	opened, err := g.beginWait()
-	if opened == nil {
-		return err
-	}
-	defer g.endWait()
-
-	select {
-	case <-opened:
-		return nil
-	case <-time.After(Patience):
-		return ErrTimeout
-	case <-g.set.replaced:
-		return ErrReplaced
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// Pass is Enter and Wait. Unless it returns an error, the caller has to call Leave.
-func (g *Gate) Pass(ctx context.Context, cause Cause) error {
-	if g.Enter(cause) {
-		return nil
-	}
-
-	err := g.Wait(ctx)
-	if err != nil {
-		g.Leave()
-	}
-	return err
-}
-
-// beginWait returns nil if the client need not wait, or may not.
-func (g *Gate) beginWait() (opened <-chan struct{}, _ error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-
-	switch {
-	case g.opened == nil:
-		return nil, nil
-	case g.waiting == MaxWaiting:
-		return nil, ErrCrowded
-	}
-	g.waiting++
-	return g.opened, nil
-}
-
-func (g *Gate) endWait() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.waiting--
 }
 
 // reportLocked reports a client, unless the set already has one.
