@@ -38,6 +38,8 @@ var unreleased = map[string]string{
 
 	"service GuardedPorts": "agent/manager/control sets it with feature.GuardedPorts",
 
+	"service Sleep.Callers": "sched/sleep sets it with feature.WaitingSiblings",
+
 	"volumeset StoreLosses":        "View.NoteStoreLoss raises it with feature.StoreLosses",
 	"volumeset Copies.StoreLosses": "it is at most the set's StoreLosses",
 	"volumeset RehearsalFailed":    "agent/backup/keeper sets it with feature.StoreLosses",

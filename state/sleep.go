@@ -25,6 +25,8 @@ type Sleep struct {
 	// a client. Both are empty if the stack has not slept since it was last stopped.
 	Woken time.Time `json:"Woken,omitzero"`
 	Cause string    `json:"Cause,omitempty"`
+	// Callers has the IDs of the stack's other services whose connections wait for this one, while it is waking.
+	Callers []string `json:"Callers,omitempty"`
 	// Memory is the most that one of the service's tasks used before the stack last fell asleep, in bytes; 0 if that is
 	// not known.
 	Memory int64 `json:"Memory,omitempty"`
@@ -92,9 +94,10 @@ func WhyNoSleep(spec *swarm.ServiceSpec) string {
 type AssignedSleep struct {
 	// After is Service.SleepAfter.
 	After time.Duration `json:"After,omitempty"`
-	// Phase and Since are those of Sleep, and empty while the service is awake.
-	Phase SleepPhase `json:"Phase,omitempty"`
-	Since time.Time  `json:"Since,omitzero"`
+	// Phase, Since and Callers are those of Sleep, and empty while the service is awake.
+	Phase   SleepPhase `json:"Phase,omitempty"`
+	Since   time.Time  `json:"Since,omitzero"`
+	Callers []string   `json:"Callers,omitempty"`
 }
 
 // AssignedSleep returns nil for a service that is awake and never sleeps.
@@ -102,7 +105,7 @@ func (s *Service) AssignedSleep() *AssignedSleep {
 	after := s.SleepAfter()
 	switch {
 	case s.Sleep.Phase != "" && !s.PendingDelete:
-		return &AssignedSleep{After: after, Phase: s.Sleep.Phase, Since: s.Sleep.Since}
+		return &AssignedSleep{After: after, Phase: s.Sleep.Phase, Since: s.Sleep.Since, Callers: s.Sleep.Callers}
 	case after > 0:
 		return &AssignedSleep{After: after}
 	}

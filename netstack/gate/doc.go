@@ -6,4 +6,7 @@
 //
 // A client is counted in the same step in which it finds the gate open. So a report that is made after a gate was
 // closed has every client that has passed it.
+//
+// A stack's own tasks are never counted. They wait only where the leader says so, at a second gate, so that they take
+// no place from other clients.
 package gate

@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"net/netip"
 	"sync"
 	"time"
 )
@@ -11,8 +12,10 @@ const Linger = 5 * time.Second
 
 // Spec is what a gate has to do.
 type Spec struct {
-	// Stack is the service's stack, whose own tasks bypass the gate.
-	Stack string
+	// Stack is the service's stack, whose own tasks are never counted. They bypass the gate, except for those with the
+	// addresses in Callers, which wait while it is closed.
+	Stack   string
+	Callers []netip.Addr
 	// Idle is how long the service stays in the report after its last client has left. With 0, it is never there.
 	Idle time.Duration
 	// Closed makes new clients wait. Since tells one closure from the next. If Limit is not 0, the gate opens by itself

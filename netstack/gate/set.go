@@ -3,6 +3,7 @@ package gate
 import (
 	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,9 @@ type table struct {
 type entry struct {
 	*Gate
 	stack string
+	// own closes and opens with Gate, and reports no use. The tasks in callers pass it instead.
+	own     *Gate
+	callers []netip.Addr
 }
 
 // NewSet returns a Set without gates.
@@ -60,16 +64,18 @@ func (s *Set) Apply(specs map[string]Spec, members map[netip.Addr]string, route 
 
 	next := &table{gates: make(map[string]entry, len(specs)), members: members}
 	for service, spec := range specs {
-		g := last.gates[service].Gate
-		if g == nil {
-			g = &Gate{set: s, service: service}
+		e, exists := last.gates[service]
+		if !exists {
+			e = entry{Gate: &Gate{set: s, service: service}, own: &Gate{set: s, service: service}}
 		}
-		g.follow(spec)
-		next.gates[service] = entry{g, spec.Stack}
+		e.stack, e.callers = spec.Stack, spec.Callers
+		e.follow(spec)
+		e.own.follow(Spec{Closed: spec.Closed, Since: spec.Since, Limit: spec.Limit})
+		next.gates[service] = e
 
 		if isFirst && !spec.isAsleep() {
-			g.Enter(nil)
-			g.Leave()
+			e.Enter(nil)
+			e.Leave()
 		}
 	}
 	s.table.Store(next.with(last))
@@ -77,18 +83,23 @@ func (s *Set) Apply(specs map[string]Spec, members map[netip.Addr]string, route 
 	route()
 
 	s.table.Store(next)
-	for service, g := range last.gates {
+	always := func(Spec) bool { return true }
+	for service, e := range last.gates {
 		if !specs[service].Closed {
-			g.openIf(func(Spec) bool { return true })
+			e.own.openIf(always)
+			e.openIf(always)
 		}
 	}
 }
 
-// with returns a table that also has the gates which only last has.
+// with returns a table that also has the gates and the callers which only last has.
 func (t *table) with(last *table) *table {
 	both := &table{gates: map[string]entry{}, members: t.members}
 	maps.Copy(both.gates, last.gates)
-	maps.Copy(both.gates, t.gates)
+	for service, e := range t.gates {
+		e.callers = slices.Concat(e.callers, last.gates[service].callers)
+		both.gates[service] = e
+	}
 	return both
 }
 
@@ -104,10 +115,13 @@ func (s *Set) Of(service string, task netip.Addr) *Gate {
 	}
 
 	e := t.gates[service]
-	if task.IsValid() && t.members[task] == e.stack {
-		return nil
+	switch {
+	case !task.IsValid() || t.members[task] != e.stack:
+		return e.Gate
+	case slices.Contains(e.callers, task):
+		return e.own
 	}
-	return e.Gate
+	return nil
 }
 
 // Usage returns the services that have had a client within their idle time. Each of them is in causes, which has the

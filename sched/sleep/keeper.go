@@ -229,7 +229,7 @@ func (t *term) commit(ctx context.Context, st *stack) {
 		st.checkAt(time.Now().Add(retryPause))
 	case s.Sleep.Phase == state.SleepAsleep:
 		t.Logger.Info("stack falls asleep", "stack", st.name)
-	case s.Sleep.Phase == state.SleepWaking:
+	case s.Sleep.Phase == state.SleepWaking && len(s.Sleep.Callers) == 0:
 		t.Logger.Info("stack wakes up", "stack", st.name, "cause", s.Sleep.Cause)
 	}
 }

@@ -282,13 +282,6 @@ func TestClientsWaitForTheStart(t *testing.T) {
 		w.start("web", swarm.TaskStateRunning, 0)
 		w.want(0, "awake awake")
 	})
-	t.Run("of the whole stack without depends_on", func(t *testing.T) {
-		w := waking(t)
-		w.start("web", swarm.TaskStateRunning, 0)
-		w.want(0, "waking waking")
-		w.start("db", swarm.TaskStateRunning, 0)
-		w.want(0, "awake awake")
-	})
 	t.Run("until a dependency has failed", func(t *testing.T) {
 		w := waking(t, needsDB)
 		w.start("db", swarm.TaskStateStarting, maxCrashes-1)
@@ -305,6 +298,7 @@ func TestClientsWaitForTheStart(t *testing.T) {
 			w.start("db", swarm.TaskStateRunning, 0)
 			w.start("web", end, 0)
 			w.want(0, "waking waking")
+			w.want(0, "awake waking")
 
 			w.task("web", func(t *state.Task) { t.DesiredState = swarm.TaskStateShutdown }) // it gets no successor
 			w.want(0, "awake awake")

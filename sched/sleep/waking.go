@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/state"
 	"github.com/meshswarm/meshswarm/state/cron"
+	"github.com/meshswarm/meshswarm/state/feature"
 )
 
 // maxCrashes is how many tasks of a service crash in a row before its clients stop waiting.
@@ -30,6 +31,7 @@ func (st *stack) whileWaking() {
 		progresses[s.Spec.Name] = st.progress(s)
 	}
 
+	var ready, pending []*state.Service
 	for _, s := range st.services {
 		if s.Sleep.Phase != state.SleepWaking {
 			continue
@@ -41,24 +43,64 @@ func (st *stack) whileWaking() {
 			waits = waits || (exists && p == starting)
 			lacksDependency = lacksDependency || (p == failed && s.Starting && len(after[s.Spec.Name]) > 0)
 		}
-		if !waits || lacksDependency || st.isOverdue(s) {
+
+		switch {
+		case lacksDependency, st.isOverdue(s):
+			st.change(s, st.release)
+		case waits:
+			pending = append(pending, s)
+		default:
+			ready = append(ready, s)
+		}
+	}
+
+	if len(ready) > 0 && st.holdCalls(ready, pending, after) {
+		for _, s := range ready {
 			st.change(s, st.release)
 		}
 	}
 }
 
-// awaitedBy returns the names of the services for which a service's clients wait: itself and all that it depends on.
-// If depends_on does not mention it, nothing says what it needs, so they wait for the whole stack.
-func (st *stack) awaitedBy(s *state.Service, after map[string][]state.Condition) []string {
-	names := []string{s.Spec.Name}
-	for i := 0; i < len(names); i++ {
-		for _, c := range after[names[i]] {
-			if !slices.Contains(names, c.Service) {
-				names = append(names, c.Service)
+// holdCalls makes the connections of the ready services wait for the pending ones, and reports whether all nodes do so
+// already. Before that, a client that is let in at one node might have its task refused at another.
+//
+// Only a ready service waits, and never for one that depends on it. So starts, hooks and the health checks that end a
+// start do not wait for each other.
+func (st *stack) holdCalls(ready, pending []*state.Service, after map[string][]state.Condition) (isInForce bool) {
+	if !feature.WaitingSiblings.At(st.view.Level()) {
+		return true
+	}
+
+	isInForce = true
+	for _, callee := range pending {
+		needs := withDependencies(callee.Spec.Name, after)
+		var callers []string
+		for _, s := range ready {
+			if !slices.Contains(needs, s.Spec.Name) {
+				callers = append(callers, s.ID)
 			}
 		}
+		isListed := func(id string) bool { return slices.Contains(callee.Sleep.Callers, id) }
+		unlisted := slices.DeleteFunc(slices.Clone(callers), isListed)
+
+		switch {
+		case len(unlisted) > 0:
+			st.change(callee, func(s *state.Service) { s.Sleep.Callers = append(s.Sleep.Callers, unlisted...) })
+			isInForce = false
+		case len(callers) > 0 && st.usage.Applied < callee.Modified:
+			st.checkAt(st.now.Add(closingPoll))
+			isInForce = false
+		}
 	}
-	if len(names) > 1 {
+	return isInForce
+}
+
+// awaitedBy returns the names of the services for which a service's clients wait: itself and all that it depends on.
+// Nodes of the last release make no task wait for its own stack. While the swarm has some, the clients of a service
+// that depends_on does not mention wait for the whole stack instead.
+func (st *stack) awaitedBy(s *state.Service, after map[string][]state.Condition) []string {
+	names := withDependencies(s.Spec.Name, after)
+	if feature.WaitingSiblings.At(st.view.Level()) || len(names) > 1 {
 		return names
 	}
 
@@ -69,6 +111,19 @@ func (st *stack) awaitedBy(s *state.Service, after map[string][]state.Condition)
 	}
 	for _, other := range st.services {
 		names = append(names, other.Spec.Name)
+	}
+	return names
+}
+
+// withDependencies returns a service's name, and those of all that it depends on, directly or not.
+func withDependencies(service string, after map[string][]state.Condition) []string {
+	names := []string{service}
+	for i := 0; i < len(names); i++ {
+		for _, c := range after[names[i]] {
+			if !slices.Contains(names, c.Service) {
+				names = append(names, c.Service)
+			}
+		}
 	}
 	return names
 }
@@ -121,5 +176,6 @@ func (st *stack) release(s *state.Service) {
 		}
 	}
 
+	s.Sleep.Callers = nil
 	st.enter(s, "")
 }

@@ -15,6 +15,7 @@ var table = []*Feature{
 	StackInputs,
 	StoreLosses,
 	UnnamedInUpdates,
+	WaitingSiblings,
 	WaysBack,
 }
 
@@ -52,6 +53,10 @@ var StoreLosses = &Feature{Since: 8, name: "the record of what an off-site store
 // UnnamedInUpdates has two parts: pre_start hooks share their slot's unnamed volumes, and nodes refuse a new image
 // whose files a written one would hide.
 var UnnamedInUpdates = &Feature{Since: 8, name: "a hook with unnamed volumes"}
+
+// WaitingSiblings lets a service's clients in before the rest of its stack runs, because the nodes make its own
+// connections wait instead.
+var WaitingSiblings = &Feature{Since: 8, name: "a connection that waits for its own stack"}
 
 // WaysBack is what a deploy records for undos and rollbacks: the swarm's level, and the project's own mounts.
 var WaysBack = &Feature{Since: 8, name: "the record of the mounts with code"}

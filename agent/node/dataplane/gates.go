@@ -14,17 +14,18 @@ const leaderDelay = 15 * time.Second
 
 // gates returns the gates of the services, and the stacks of the tasks that may bypass one, by their addresses.
 func (v view) gates() (specs map[string]gate.Spec, members map[netip.Addr]string) {
-	specs, stacks := map[string]gate.Spec{}, map[string]bool{}
-	for id, s := range v.Services {
+	stacks := map[string]bool{}
+	for _, s := range v.Services {
 		if s.Sleep != nil {
-			specs[id], stacks[s.Stack] = gateSpec(s), true
+			stacks[s.Stack] = true
 		}
 	}
-	if len(specs) == 0 {
+	if len(stacks) == 0 {
 		return nil, nil
 	}
 
 	members = map[netip.Addr]string{}
+	addrsOf := map[string][]netip.Addr{} // by service
 	for _, e := range v.Endpoints {
 		stack := v.Services[e.ServiceID].Stack
 		if !stacks[stack] {
@@ -34,15 +35,26 @@ func (v view) gates() (specs map[string]gate.Spec, members map[netip.Addr]string
 			for _, a := range addrs {
 				members[a] = stack
 			}
+			addrsOf[e.ServiceID] = append(addrsOf[e.ServiceID], addrs...)
+		}
+	}
+
+	specs = map[string]gate.Spec{}
+	for id, s := range v.Services {
+		if s.Sleep != nil {
+			specs[id] = gateSpec(s, addrsOf)
 		}
 	}
 	return specs, members
 }
 
-func gateSpec(s state.AssignedService) gate.Spec {
+func gateSpec(s state.AssignedService, addrsOf map[string][]netip.Addr) gate.Spec {
 	spec := gate.Spec{Stack: s.Stack, Idle: s.Sleep.After, Closed: s.Sleep.Phase != "", Since: s.Sleep.Since}
 	if limit := s.Sleep.Phase.Limit(); limit > 0 {
 		spec.Limit = limit + leaderDelay
+	}
+	for _, caller := range s.Sleep.Callers {
+		spec.Callers = append(spec.Callers, addrsOf[caller]...)
 	}
 	return spec
 }

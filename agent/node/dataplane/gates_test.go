@@ -46,3 +46,28 @@ func TestGatesFollowTheAssignments(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyCallersWaitForTheirOwnStack(t *testing.T) {
+	web, worker := netip.MustParseAddr("10.0.1.2"), netip.MustParseAddr("10.0.1.3")
+	r := newRecorded()
+	r.Assign(state.Assignments{
+		Services: map[string]state.AssignedService{
+			"db": {
+				ID: "db", Stack: "blog",
+				Sleep: &state.AssignedSleep{Phase: state.SleepWaking, Callers: []string{"web"}},
+			},
+			"web": {ID: "web", Stack: "blog"}, "worker": {ID: "worker", Stack: "blog"},
+		},
+		Endpoints: map[string]state.Endpoint{
+			"w1": {ServiceID: "web", Addrs: map[string][]netip.Addr{"a": {web}}},
+			"w2": {ServiceID: "worker", Addrs: map[string][]netip.Addr{"a": {worker}}},
+		},
+	}, func() {})
+
+	if r.Gates.Of("db", web).IsOpen() {
+		t.Error("a caller passes")
+	}
+	if !r.Gates.Of("db", worker).IsOpen() {
+		t.Error("a task that is no caller waits")
+	}
+}

@@ -49,7 +49,7 @@ func findAwakeTasks(
 	return tasks, name, err
 }
 
-// wakeStack wakes a stack if it sleeps, and waits for as long as its clients do.
+// wakeStack wakes a stack if it sleeps, and waits until none of its services keeps clients waiting.
 func wakeStack(ctx context.Context, p *command.Program, node *client.Client, stack string) error {
 	manager := api.New(node)
 	ctx, cancel := context.WithTimeoutCause(ctx, state.SleepWaking.Limit()+time.Minute,
