@@ -25,6 +25,7 @@ type Program struct {
 	Host, Context string
 	failover      failover
 	machines      machines
+	loginPace     loginPace
 	spares        spares
 	current       currentSwarm
 	// Commands returns the commands at the top of the tree.

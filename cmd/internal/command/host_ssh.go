@@ -31,6 +31,7 @@ type machine struct {
 	host string
 	// options returns additional arguments for ssh.
 	options func() []string
+	pace    *loginPace
 	// life ends with the command, and ends all its logins: a client's connection may outlive its request.
 	life    context.Context
 	abort   context.CancelFunc
@@ -50,14 +51,16 @@ type machines struct {
 	byHost map[string]*machine
 }
 
-func (ms *machines) get(host string, options func() []string) *machine {
+// machineAt returns the machine with an ssh address.
+func (p *Program) machineAt(host string, options func() []string) *machine {
+	ms := &p.machines
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
 	if ms.byHost == nil {
 		ms.byHost = map[string]*machine{}
 	}
 	if ms.byHost[host] == nil {
-		m := &machine{host: host, options: options, turn: make(chan struct{}, 1)}
+		m := &machine{host: host, options: options, pace: &p.loginPace, turn: make(chan struct{}, 1)}
 		m.life, m.abort = context.WithCancel(context.Background())
 		ms.byHost[host] = m
 	}
@@ -83,7 +86,7 @@ func (ms *machines) close() {
 // sshEndpoint is the node at an ssh address.
 func (p *Program) sshEndpoint(host string, options func() []string) (endpoint, error) {
 	_, err := ParseSSH(host)
-	dial := p.spares.dialer(host, probesOverSSH, p.machines.get(host, options).dial)
+	dial := p.spares.dialer(host, probesOverSSH, p.machineAt(host, options).dial)
 	return endpoint{host: sshHost, login: host, dial: dial}, err
 }
 
@@ -93,7 +96,7 @@ const sshHost = "tcp://meshswarm"
 // ClientOver returns a client for the node behind a login whose command ends with `exec meshswarm` and FarEnd. The
 // Program owns the login from now on, and uses it for all connections to that address.
 func (p *Program) ClientOver(ctx context.Context, l *Login) (*client.Client, error) {
-	m := p.machines.get(l.host, func() []string { return hostKeyOptions(l.host) })
+	m := p.machineAt(l.host, func() []string { return hostKeyOptions(l.host) })
 	m.turn <- struct{}{}
 	defer func() { <-m.turn }()
 	if err := m.adopt(ctx, l); err != nil {
@@ -170,6 +173,13 @@ func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
 
 // logIn starts the far end, if possible over the connection that an earlier command has kept.
 func (m *machine) logIn(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(m.life, cancel)()
+	if err := m.pace.await(ctx, m.host); err != nil {
+		return err
+	}
+
 	options := m.options()
 	socket := controlSocket(m.host, options)
 	if socket == "" {
@@ -181,8 +191,8 @@ func (m *machine) logIn(ctx context.Context) error {
 		return m.startFarEnd(ctx, options)
 	}
 
-	try, cancel := context.WithTimeout(ctx, keptPatience)
-	defer cancel()
+	try, endTry := context.WithTimeout(ctx, keptPatience)
+	defer endTry()
 	err := m.startFarEnd(try, options)
 	if err == nil || try.Err() == nil || ctx.Err() != nil {
 		return err

@@ -18,6 +18,10 @@ type Machine struct {
 
 // Maintain sends a request. It asks the user for sudo's password if that is needed, and keeps it for later requests.
 func (m *Machine) Maintain(ctx context.Context, r Maintenance) (Result, error) {
+	if err := m.AwaitLoginTurn(ctx, m.URL); err != nil {
+		return Result{}, err
+	}
+
 	l, err := logIn(ctx, m.URL, m.Key, rebootScript)
 	if err != nil {
 		return Result{}, err

@@ -91,6 +91,8 @@ type Result struct {
 	// Maintenance.
 	Boot      string               `json:"Boot,omitempty"`
 	NodeState swarm.LocalNodeState `json:"NodeState,omitempty"`
+	// Inhibited is set, with Error, if a reboot has failed while a program on the machine blocks shutdowns.
+	Inhibited bool `json:"Inhibited,omitempty"`
 	// Restarted is set if the node was restarted, because it ran with other flags.
 	Restarted bool `json:"Restarted,omitempty"`
 	// NoBoot says why the node will not start at boot, and what to do. Runtime holds the lines that `up` printed about

@@ -58,6 +58,7 @@ func (m maintenance) answer(ctx context.Context, r enroll.Maintenance) (enroll.R
 		result.Notes, err = runForUser(ctx, root, r.Run)
 	case r.Reboot && r.Boot == result.Boot:
 		err = m.reboot(ctx, root)
+		result.Inhibited = err != nil && isShutdownInhibited(ctx)
 	}
 	return result, err
 }
@@ -150,4 +151,12 @@ func (m maintenance) reboot(ctx context.Context, root rootShell) error {
 		return fmt.Errorf("`%s` has failed: %s", step, said)
 	}
 	return nil
+}
+
+// isShutdownInhibited reports whether a program, such as an automatic update, has asked logind to refuse shutdowns.
+// From systemd 257 on, that stops root, too.
+func isShutdownInhibited(ctx context.Context) bool {
+	blocked, err := runTool(ctx, "", "busctl", "get-property", "org.freedesktop.login1", "/org/freedesktop/login1",
+		"org.freedesktop.login1.Manager", "BlockInhibited")
+	return err == nil && strings.Contains(blocked, "shutdown")
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,19 +51,24 @@ func rebootCommand(p *command.Program) *cli.Command {
 			flags.String(&r.run, "run", "Shell command to run as root before each reboot, such as for updates"),
 			flags.Duration(&r.timeout, "timeout", "How long to wait for each step"),
 		},
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
-			if !r.all && c.NArg() == 0 {
-				return command.UsageError(c.Command.HelpName, "name the nodes to reboot, or add --all")
-			}
-			r.swarm = node
-
-			err := r.rebootAll(c.Context, c.Args().Slice())
-			if c.Context.Err() != nil {
-				return errors.Join(errors.New("interrupted: run the same command again to continue"), stillDrained(err))
-			}
-			return err
-		}),
+		Action: func(c *cli.Context) error {
+			p.PaceLogins() // before the login that reaches a manager
+			return p.OnNode(0, r.act)(c)
+		},
 	}
+}
+
+func (r *rebooting) act(c *cli.Context, node *client.Client) error {
+	if !r.all && c.NArg() == 0 {
+		return command.UsageError(c.Command.HelpName, "name the nodes to reboot, or add --all")
+	}
+	r.swarm = node
+
+	err := r.rebootAll(c.Context, c.Args().Slice())
+	if c.Context.Err() != nil {
+		return errors.Join(errors.New("interrupted: run the same command again to continue"), stillDrained(err))
+	}
+	return err
 }
 
 func (r *rebooting) rebootAll(ctx context.Context, args []string) error {
@@ -116,7 +122,7 @@ func (r *rebooting) rebootOne(ctx context.Context, m *machine) error {
 
 	r.say(m, "rebooting")
 	began := time.Now()
-	if err := r.visit(ctx, m, enroll.Maintenance{Reboot: true, Boot: m.boot}); err != nil {
+	if err := r.requestReboot(ctx, m); err != nil {
 		return err
 	}
 	if err := r.awaitBoot(ctx, m); err != nil {
@@ -129,6 +135,22 @@ func (r *rebooting) rebootOne(ctx context.Context, m *machine) error {
 	fmt.Fprintf(r.Out, "%s has been rebooted, and all is healthy again after %s.\n", m.name,
 		time.Since(began).Round(time.Second))
 	return nil
+}
+
+// requestReboot asks a machine to reboot, and asks again while a program there blocks that.
+func (r *rebooting) requestReboot(ctx context.Context, m *machine) error {
+	const remedy = "`systemd-inhibit --list` on the machine names it. Run this command again when it has ended"
+
+	var failure error
+	err := r.await(ctx, m, 0, remedy, func(context.Context) string {
+		var result enroll.Result
+		result, failure = r.visit(ctx, m, enroll.Maintenance{Reboot: true, Boot: m.boot})
+		if result.Inhibited {
+			return "a program that blocks the reboot"
+		}
+		return ""
+	})
+	return cmp.Or(err, failure)
 }
 
 // evacuate moves what can leave a machine, and runs the user's command there. The drain ends before the reboot, so that
@@ -150,7 +172,7 @@ func (r *rebooting) evacuate(ctx context.Context, m *machine) (err error) {
 
 	if r.run != "" {
 		r.say(m, "running: %s", r.run)
-		if err := r.visit(ctx, m, enroll.Maintenance{Run: r.run}); err != nil {
+		if _, err := r.visit(ctx, m, enroll.Maintenance{Run: r.run}); err != nil {
 			return fmt.Errorf("it was not rebooted: %w", err)
 		}
 	}

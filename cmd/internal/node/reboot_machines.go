@@ -142,13 +142,13 @@ func (r *rebooting) searchContext(ctx context.Context, n swarm.Node) string {
 }
 
 // visit sends a request to a machine, and prints its notes.
-func (r *rebooting) visit(ctx context.Context, m *machine, request enroll.Maintenance) error {
+func (r *rebooting) visit(ctx context.Context, m *machine, request enroll.Maintenance) (enroll.Result, error) {
 	request.Sudo, request.NodeID = true, m.id
 	result, err := m.Maintain(ctx, request)
 	for _, line := range result.Notes {
 		r.say(m, "  %s", line)
 	}
-	return err
+	return result, err
 }
 
 // inRebootOrder returns first the nodes that are drained for a reboot or away, then the workers, and last the leader,

@@ -10,7 +10,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/pointer"
@@ -55,33 +54,6 @@ func (r *rebooting) await(
 			return err
 		}
 	}
-}
-
-const checkMachine = "check the machine, and run this command again. No other machine was rebooted meanwhile"
-
-// awaitLogin waits for a machine that an interrupted run may have left rebooting.
-func (r *rebooting) awaitLogin(ctx context.Context, m *machine) error {
-	return r.await(ctx, m, 0, checkMachine, func(ctx context.Context) string {
-		if _, err := m.Maintain(ctx, enroll.Maintenance{}); err != nil {
-			return "the machine to return"
-		}
-		return ""
-	})
-}
-
-// awaitBoot waits until a machine has booted again, and its node has started.
-func (r *rebooting) awaitBoot(ctx context.Context, m *machine) error {
-	return r.await(ctx, m, 0, checkMachine, func(ctx context.Context) string {
-		switch found, err := m.Maintain(ctx, enroll.Maintenance{}); {
-		case err != nil, found.Boot == m.boot:
-			return "the machine to return"
-		case found.NodeState == swarm.LocalNodeStateLocked:
-			return "you to unlock it: meshswarm --host " + m.URL + " swarm unlock"
-		case found.NodeState != swarm.LocalNodeStateActive:
-			return "its node to start"
-		}
-		return ""
-	})
 }
 
 // awaitMoves waits until a drained node has only pinned tasks, and none of its volumes is moving.
