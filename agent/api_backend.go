@@ -137,16 +137,16 @@ func (d *daemon) waitsForNetwork() bool {
 }
 
 // Down implements control.LocalNode.
-func (d *daemon) Down(ctx context.Context) error { return d.downWithin(ctx, leave.DownMoveTime) }
+func (d *daemon) Down(ctx context.Context) error { return d.downWithin(ctx, leave.Unhurried) }
 
-// downWithin is Down with a limit on the wait for volumes that are moving.
-func (d *daemon) downWithin(ctx context.Context, moveTime time.Duration) error {
+// downWithin is Down with limits on its waits.
+func (d *daemon) downWithin(ctx context.Context, limits leave.Limits) error {
 	if err := d.noteRestarts(ctx); err != nil {
 		d.cfg.Logger.Warn("note the containers with a restart policy: they will stay stopped", "err", err)
 	}
 
 	if m := d.membership(); m != nil {
-		return m.leaver.Down(ctx, moveTime)
+		return m.leaver.Down(ctx, limits)
 	}
 	var err error
 	if d.builtin != nil { // a locked node has tasks, too

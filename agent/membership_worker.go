@@ -127,6 +127,9 @@ func (m *membership) buildWorker() (err error) {
 		Leaderless:     &worker.Leaderless{Assignments: m.assignments.Get, UnnamedVolumes: m.executor.UnnamedVolumes},
 
 		PostgresIsStarting: m.plane.PostgresIsStarting,
+		StopsElsewhere: func(services []string) bool {
+			return m.session.connected.Load() && dataplane.StopsElsewhere(m.assignments.Get(), m.nodeID, services)
+		},
 	})
 	return err
 }

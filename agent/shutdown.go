@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/node/leave"
@@ -32,13 +33,14 @@ const restartPatience = time.Hour
 
 // downAtShutdown returns a context that ends after ctx. If the machine is shutting down then, the node first stops the
 // containers of its built-in engine, as `meshswarm down` does, because systemd would kill them. A node with another
-// engine only stops its tasks if replicated volumes depend on it.
+// engine only stops its tasks if replicated volumes or the order of depends_on need that.
 func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release func()) {
 	later, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		defer end(context.Cause(ctx))
+		limits := leave.AtShutdown(time.Now(), d.stopTime())
 		m := d.membership()
-		stopsContainers := d.builtin != nil || (m != nil && m.leaver.GuardsVolumes())
+		stopsContainers := d.builtin != nil || (m != nil && (m.leaver.GuardsVolumes() || m.leaver.HasOrder()))
 		if !stopsContainers || d.cfg.ShuttingDown == nil {
 			return
 		}
@@ -55,11 +57,24 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 		if m != nil {
 			m.leaver.Sets.Stopping() // first of all: the node may have only moments to rule out a failover to old data
 		}
-		if err := d.downWithin(later, leave.ShutdownMoveTime); err != nil {
+		if err := d.downWithin(later, limits); err != nil {
 			d.cfg.Logger.Warn("stop the containers", "err", err)
 		}
 	})
 	return later, func() { stop(); end(nil) }
+}
+
+// stopTime returns how long a shutdown waits for the node, or zero if that is unknown.
+func (d *daemon) stopTime() time.Duration {
+	if d.cfg.ShutdownRisk == nil {
+		return 0
+	}
+
+	risk, stopTime := d.cfg.ShutdownRisk()
+	if risk == api.ShutdownUnordered {
+		return 0
+	}
+	return stopTime
 }
 
 // noteRestarts writes restartFile.

@@ -31,6 +31,8 @@ type board struct {
 	view     state.View // at that index, for what no pass changes: volume sets and deploys
 	news     bool       // commits were added since the start of the last pass
 
+	hasSession func(nodeID string) bool // Config.HasSession
+
 	cluster        *state.Cluster
 	nodes          map[string]*nodeInfo
 	networks       map[string]*networkInfo

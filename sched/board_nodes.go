@@ -154,3 +154,17 @@ func sameOffer(a, b *state.Node) bool {
 	sameMachine := x.Platform == y.Platform && reflect.DeepEqual(x.Resources, y.Resources)
 	return sameIdentity && sameLabels && sameMachine
 }
+
+// isConfirmed reports whether a task's status can be relied on: it has not ended, and its node has had a session for
+// long enough to report an end. After a power cut, the store shows the tasks of absent nodes as running.
+func (b *board) isConfirmed(t *state.Task) bool {
+	n := b.nodes[t.NodeID]
+	if n == nil || b.lost(t) || state.Terminal(t.Status.State) {
+		return false
+	}
+
+	if b.hasSession != nil && !b.hasSession(t.NodeID) {
+		n.missed = b.now
+	}
+	return b.now.Sub(n.missed) > pollInterval+firstReports
+}

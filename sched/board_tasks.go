@@ -294,8 +294,8 @@ func (s *serviceInfo) awaitsState(t *state.Task) bool {
 	}
 	switch t.Status.State {
 	case swarm.TaskStateReady:
-		heldRun := t.DesiredState == swarm.TaskStateReady && t.Iteration > 0
-		return heldRun || t.Crashes > freeCrashes || hasPredecessor(s.tasksIn(t.Place()), t)
+		isHeld := t.DesiredState == swarm.TaskStateReady
+		return isHeld || t.Crashes > freeCrashes || hasPredecessor(s.tasksIn(t.Place()), t)
 	case swarm.TaskStateRunning:
 		return s.updating || hasPredecessor(s.tasksIn(t.Place()), t)
 	}

@@ -179,6 +179,8 @@ func (ex *explainer) whyHeldBack(s *serviceInfo, t *state.Task) (reason.Message,
 	case ex.order.awaitsOutgoing(s, t):
 		return reason.Sprintf("is starting on %s: %s%s; the task before it runs until this one is prepared",
 			nodeName(ex.b.nodes[t.NodeID]), t.StatusMessage(), because(t.StatusErr())), time.Time{}
+	case t.StatusMessage().Code == reason.Queued:
+		return t.StatusMessage(), time.Time{}
 	case wait <= 0:
 		return reason.Public("is about to be started"), time.Time{}
 	case ex.predecessorStuck(s, t) != nil:

@@ -12,6 +12,9 @@ import (
 
 // nodeInfo is a node with the resources that its tasks use. The node is nil if it was removed and still has tasks.
 type nodeInfo struct {
+	// missed is when a task that waits for one on this node last found the node without a session.
+	missed time.Time
+
 	id      string
 	node    *state.Node
 	tasks   map[string]*taskInfo

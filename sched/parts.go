@@ -54,6 +54,8 @@ func (p *parts) decide(at time.Time, limit int) (early, late []batch) {
 
 // newParts connects the parts. Those that draft nothing need no cfg.
 func newParts(b *board, cfg Config) *parts {
+	b.hasSession = cfg.HasSession
+
 	p := &parts{board: b}
 	p.draft = &draft{b: b}
 	p.order = &startOrder{b: b}
@@ -85,7 +87,7 @@ func newParts(b *board, cfg Config) *parts {
 	p.adopter = &adopter{b: b, draft: p.draft, assessor: p.assessor, log: cfg.Logger}
 	p.restarter = &restarter{
 		b: b, draft: p.draft, order: p.order, assessor: p.assessor, factory: p.factory, seeder: p.seeder,
-		updater: p.updater, adopter: p.adopter,
+		updater: p.updater, adopter: p.adopter, stacks: p.stacks,
 	}
 	p.scaler = &scaler{
 		b: b, draft: p.draft, assessor: p.assessor, ranker: p.ranker, factory: p.factory, adopter: p.adopter,

@@ -16,6 +16,7 @@ type restarter struct {
 	b        *board
 	draft    *draft
 	order    *startOrder
+	stacks   *stackOrder
 	assessor *assessor
 	factory  *taskFactory
 	seeder   *seeder
@@ -80,7 +81,8 @@ func (rs *restarter) replace(s *serviceInfo, p state.Place, t *state.Task) {
 
 // mustHold reports whether even the replacement of a lost task has to wait at READY.
 func (rs *restarter) mustHold(s *serviceInfo, p state.Place) bool {
-	return rs.order.stopping(s, p) || rs.order.oldStopsFirst(s, p) || s.holdsRuns()
+	hasDependencies := len(rs.b.view.TaskOrder(s.service).Needs) > 0
+	return rs.order.stopping(s, p) || rs.order.oldStopsFirst(s, p) || s.holdsRuns() || hasDependencies
 }
 
 // release starts the tasks of a place that are held at READY when their time has come.
@@ -102,6 +104,9 @@ func (rs *restarter) release(s *serviceInfo, p state.Place) {
 		if at := rs.order.startAt(s, t); at.After(rs.b.now) {
 			rs.b.wakePlace(s.id, p, at)
 			rs.announce(s, t, at)
+			continue
+		}
+		if waits := rs.awaitsDependencies(s, t); waits {
 			continue
 		}
 		rs.draft.together()

@@ -27,6 +27,8 @@ type Config struct {
 	Logger   *slog.Logger          // nil = none
 	Registry prometheus.Registerer // nil = none
 	NewID    func() string         // nil = state.NewID
+	// HasSession reports whether a node has a session with this manager. It must not block. When nil, all nodes have.
+	HasSession func(nodeID string) bool
 }
 
 // Leader runs the leader's loops. Run can be called for one term after another, but not concurrently.

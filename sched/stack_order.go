@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -16,14 +14,8 @@ type stackOrder struct {
 	b *board
 }
 
-// Values that package deploy, which imports this one, stores in state.Condition and state.DeployStep.
-const (
-	conditionStarted   = "service_started"
-	conditionHealthy   = "service_healthy"
-	conditionCompleted = "service_completed_successfully"
-
-	stepUpdate, stepRemove, stepOfService = "update", "remove", "service"
-)
+// Values that package deploy, which imports this one, stores in state.DeployStep.
+const stepUpdate, stepRemove, stepOfService = "update", "remove", "service"
 
 func (st *stackOrder) stackHistory(s *serviceInfo) []*state.Deploy {
 	stack := s.service.Spec.Labels[state.LabelStack]
@@ -51,21 +43,10 @@ func (st *stackOrder) stopAwaits(s *serviceInfo) string {
 	if !st.mayStillRun(s) {
 		return ""
 	}
-	after := state.Dependencies(st.stackHistory(s))
-	names := sorted(after)
-	for needed := []string{s.service.Spec.Name}; len(needed) > 0; needed = needed[1:] {
-		var others []string
-		for _, name := range names {
-			if !slices.ContainsFunc(after[name], func(c state.Condition) bool { return c.Service == needed[0] }) {
-				others = append(others, name)
-				continue
-			}
-			if o := st.sibling(s, name); o != nil && o.service.IsStopped() && st.mayStillRun(o) {
-				return name
-			}
-			needed = append(needed, name)
+	for _, name := range st.b.view.TaskOrder(s.service).Dependents {
+		if o := st.sibling(s, name); o != nil && o.service.IsStopped() && st.mayStillRun(o) {
+			return name
 		}
-		names = others
 	}
 	return ""
 }
@@ -107,7 +88,7 @@ func (st *stackOrder) startAwaits(s *serviceInfo) string {
 // awaitsHealth reports whether a service starts only when one of its dependencies is healthy.
 func (st *stackOrder) awaitsHealth(s *serviceInfo) bool {
 	after := state.Dependencies(st.stackHistory(s))[s.service.Spec.Name]
-	return slices.ContainsFunc(after, func(c state.Condition) bool { return c.Is == conditionHealthy })
+	return slices.ContainsFunc(after, func(c state.Condition) bool { return c.Is == state.ConditionHealthy })
 }
 
 // willChange reports whether a deploy may still update or remove a service.
@@ -121,28 +102,27 @@ func willChange(d *state.Deploy, service string) bool {
 	})
 }
 
-// meets reports whether the dependency s lets the services that wait for it start. A dependency that gets no further
-// task blocks nothing, and neither does an optional one that fails.
+// meets reports whether the dependency s of a starting stack lets the services that wait for it start.
 func (st *stackOrder) meets(s *serviceInfo, c state.Condition) bool {
 	if !s.service.Stopped.IsZero() || s.awaitsHooks() {
 		return false
 	}
+	return tasksMeet(s, c, func(*state.Task) bool { return true })
+}
+
+// tasksMeet reports whether a task of the dependency s meets a condition. Only the states of the tasks that isKnown
+// accepts count. A dependency that gets no further task blocks nothing, and neither does an optional one that fails.
+func tasksMeet(s *serviceInfo, c state.Condition, isKnown func(*state.Task) bool) bool {
 	var tasks []*state.Task
 	for p := range s.places {
 		tasks = append(tasks, s.currentTasks(p)...)
 	}
 	tasks = slices.DeleteFunc(tasks, func(t *state.Task) bool { return !live(t) })
+
 	return len(tasks) == 0 || slices.ContainsFunc(tasks, func(t *state.Task) bool {
 		fails := t.Crashes > 0 || (t.NodeID == "" && t.Status.Err != "")
-		switch {
-		case c.Optional && fails:
-			return true
-		case c.Is == conditionCompleted:
-			return false
-		case c.Is == conditionStarted:
-			return t.Crashes > 0 || state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateStarting)
-		}
-		return t.Status.State == swarm.TaskStateRunning
+		hasStartedBefore := c.Is == state.ConditionStarted && t.Crashes > 0
+		return (c.Optional && fails) || hasStartedBefore || (isKnown(t) && c.IsMetIn(t.Status.State))
 	})
 }
 

@@ -133,7 +133,7 @@ func (so *startOrder) startAt(s *serviceInfo, t *state.Task) time.Time {
 		}
 		before = p
 		if !state.Terminal(p.Status.State) && !b.lost(p) {
-			at = later(at, b.past(heldSince(t)).Add(s.revisions[p.SpecVersion].stopTimeout()))
+			at = later(at, b.past(heldSince(t)).Add(s.revisions[p.SpecVersion].stopTimeout()+so.signalDelay(s, p)))
 			if so.stuck(p) {
 				at = later(at, b.now.Add(leastStop)) // checked again then
 			}
@@ -144,6 +144,15 @@ func (so *startOrder) startAt(s *serviceInfo, t *state.Task) time.Time {
 		at = later(at, created.Add(s.revisions[t.SpecVersion].restartAfter(t.Crashes)))
 	}
 	return at
+}
+
+// signalDelay returns for how long a node that is stopping may keep a task running for the task's dependents.
+func (so *startOrder) signalDelay(s *serviceInfo, t *state.Task) time.Duration {
+	n := so.b.nodeOfTask(t)
+	if n == nil || !n.Leaving || disconnected(n) || len(so.b.view.TaskOrder(s.service).Dependents) == 0 {
+		return 0
+	}
+	return state.OrderWait
 }
 
 // stuck reports whether a task cannot be stopped, because its engine is down, and cannot be ignored either.

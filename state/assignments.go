@@ -40,6 +40,8 @@ type AssignedTask struct {
 	Discards []Discard `json:"Discards,omitempty"`
 	// Machine is the service's MachineRule for this task.
 	Machine TaskMachine `json:"Machine,omitzero"`
+	// Order is the service's place in its stack's depends_on.
+	Order TaskOrder `json:"Order,omitzero"`
 	// CanSleep is set if the service has a Service.SleepAfter. Such tasks are killed first when memory runs out.
 	CanSleep bool `json:"CanSleep,omitempty"`
 }

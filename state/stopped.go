@@ -66,19 +66,3 @@ func (v View) PathLostInStop(s *Service) string {
 	}
 	return ""
 }
-
-// Dependencies returns the depends_on of a stack's services, by name. The newest deploy that lists a service counts,
-// except a rollback, which has no order. There is no cycle, because a service depends only on those that the same
-// deploy lists before it.
-func Dependencies(history []*Deploy) map[string][]Condition {
-	after := map[string][]Condition{}
-	for _, d := range history {
-		if d.Run == nil || d.Restores != 0 {
-			continue
-		}
-		for _, listed := range d.Run.Listed {
-			after[listed.Name] = listed.After
-		}
-	}
-	return after
-}

@@ -14,9 +14,9 @@ import (
 
 // The values of state.Condition.Is. The first three are Compose's.
 const (
-	Started   = "service_started"
-	Healthy   = "service_healthy"
-	Completed = "service_completed_successfully"
+	Started   = state.ConditionStarted
+	Healthy   = state.ConditionHealthy
+	Completed = state.ConditionCompleted
 	// HooksPassed means that no pre_start hook holds the service's spec back.
 	HooksPassed = "hooks_passed"
 	converged   = "converged"

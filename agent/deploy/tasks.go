@@ -51,7 +51,7 @@ func (t Task) wanted() bool { return state.Rank(t.DesiredState) <= state.Rank(sw
 
 func (t Task) runs() bool { return t.wanted() && t.Status.State == swarm.TaskStateRunning }
 
-// isQueued reports whether the task waits until its node has started others.
+// isQueued reports whether the task waits until others have started.
 func (t Task) isQueued() bool {
 	return t.wanted() && !t.ended() && !t.NodeDown && reason.TaskMessage(&t.Task).Code == reason.Queued
 }

@@ -194,6 +194,8 @@ func (m *Manager) buildLeader() (err error) {
 		Proposer: m.raft,
 		Logger:   m.Logger,
 		Registry: m.Registry,
+
+		HasSession: m.dispatcher.HasSession,
 	})
 	if err != nil {
 		return err

@@ -18,6 +18,8 @@
 // A node that finds no leader after its start begins ended tasks again from ACCEPTED, where that is safe
 // (leaderless.go, with the decision in leaderless_rule.go). No leader has heard of their end, so it adopts them.
 //
+// A node that stops, or starts tasks without a leader, keeps the order of their depends_on (order.go).
+//
 // Config.Drain is called between the order to stop and the stop signal. It waits until no node sends the task new
 // flows, and the old ones have ended. The task's grace period bounds it, and if it fails, the task stops anyway.
 //

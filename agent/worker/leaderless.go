@@ -51,6 +51,7 @@ type restarts struct {
 	began    time.Time     // of the last start; zero before the first
 	backoff  time.Duration // the delay before the last attempt
 	due      time.Time     // of the next start; zero while none is planned
+	orderEnd time.Time     // when it stops waiting for its dependencies; zero before that wait
 }
 
 // ContinueAlone lets the tasks that have ended start again where that is safe, until ReportAll is called. It has no
@@ -99,7 +100,7 @@ func (r *runner) restart(ctx context.Context, o order) error {
 		unnamed:      r.restarts.volumes,
 	}, r.w.cfg.Leaderless.Assignments())
 	if why != "" {
-		r.setWaiting(why)
+		r.leaveToLeader(why)
 		return errIdle
 	}
 	if endedItself(r.status.State) {
@@ -109,6 +110,11 @@ func (r *runner) restart(ctx context.Context, o order) error {
 	}
 	if r.w.currentContact() != alone {
 		return errIdle
+	}
+	if service := r.awaitedDependency(o.task); service != "" {
+		r.setWaiting("it waits for service " + service)
+		r.pause(ctx, r.w.cfg.Retry)
+		return nil
 	}
 	if delay := r.restartDelay(o.task); delay > 0 {
 		r.pause(ctx, delay)
@@ -178,6 +184,7 @@ func (r *runner) reset(ctx context.Context) error {
 	}
 	r.restarts.began = time.Now()
 	r.restarts.due = time.Time{}
+	r.restarts.orderEnd = time.Time{}
 	r.ctl = nil
 	return nil
 }
@@ -201,6 +208,13 @@ func (r *runner) claimRestart() bool {
 	w.statuses[r.id] = r.status
 	w.notify()
 	return true
+}
+
+func (r *runner) leaveToLeader(why string) {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	r.waiting = why
+	r.needsLeader = true
 }
 
 func (r *runner) setWaiting(why string) {

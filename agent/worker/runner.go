@@ -31,10 +31,11 @@ func (o order) stops() bool {
 
 // runner takes one task through its states.
 type runner struct {
-	id   string
-	w    *Worker
-	log  *slog.Logger
-	wake chan struct{} // capacity 1: there is a new order
+	id      string
+	service string // its name when the task was created
+	w       *Worker
+	log     *slog.Logger
+	wake    chan struct{} // capacity 1: there is a new order
 
 	// Only the goroutine of run uses these:
 	status   swarm.TaskStatus
@@ -51,9 +52,10 @@ type runner struct {
 	ticket   uint64 // its position there; zero until it has asked for a place, and for a hook
 
 	// Worker.mu guards these:
-	waiting   string // why the task does not run since its end, until the first leader has answered
-	restarted bool   // the node has started it again without a leader
-	late      bool   // and it was not running yet when one answered
+	waiting     string // why the task does not run since its end, until the first leader has answered
+	needsLeader bool   // the node must not start it again alone
+	restarted   bool   // the node has started it again without a leader
+	late        bool   // and it was not running yet when one answered
 
 	mu     sync.Mutex
 	order  order
@@ -64,6 +66,7 @@ type runner struct {
 func newRunner(w *Worker, t state.AssignedTask, known swarm.TaskStatus, stop bool) *runner {
 	r := &runner{
 		id:      t.Task.ID,
+		service: t.Task.ServiceName,
 		w:       w,
 		wake:    make(chan struct{}, 1),
 		order:   order{task: t, stop: stop},

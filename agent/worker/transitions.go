@@ -200,6 +200,7 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 		r.recordPorts(ctx)
 	}
 	r.drain(ctx, o)
+	r.awaitDependents(ctx, o.task)
 	if ctx.Err() != nil {
 		return errOrder
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +27,8 @@ type pacedNode struct {
 	engine *workertest.Engine
 	w      *worker.Worker
 	tasks  map[string]state.AssignedTask
+	// rebooted makes tasks end as if their machine had restarted.
+	rebooted atomic.Bool
 
 	mu         sync.Mutex
 	paces      map[string]pace // by the service's name
@@ -38,12 +41,7 @@ func newPacedNode(t *testing.T, cfg worker.Config) *pacedNode {
 	n := &pacedNode{
 		Executor: engine.Executor(), engine: engine, tasks: map[string]state.AssignedTask{}, paces: map[string]pace{},
 	}
-	n.run(t, cfg)
-	return n
-}
 
-// run starts a worker, which ends with the test.
-func (n *pacedNode) run(t *testing.T, cfg worker.Config) {
 	cfg.Executor = n
 	w, err := worker.New(cfg)
 	if err != nil {
@@ -54,6 +52,7 @@ func (n *pacedNode) run(t *testing.T, cfg worker.Config) {
 	var running sync.WaitGroup
 	running.Go(func() { _ = w.Run(t.Context()) })
 	t.Cleanup(running.Wait)
+	return n
 }
 
 // add assigns a task of a service, lets it get as far as it can at once, and returns its ID.
@@ -135,6 +134,9 @@ type pacedController struct {
 }
 
 func (c pacedController) Prepare(ctx context.Context) error {
+	if c.n.rebooted.Load() {
+		return worker.ErrRebooted
+	}
 	if err := spend(ctx, c.pace.pull); err != nil {
 		return err
 	}

@@ -43,6 +43,8 @@ type Config struct {
 	// ctx ends after the task's grace period, or a second after the whole node was ordered to stop. Its error is
 	// logged; the task stops either way. Optional: without it, tasks stop at once.
 	Drain func(ctx context.Context, t state.AssignedTask) error
+	// StopsElsewhere reports whether a task of one of the named services is stopping on another node. Optional.
+	StopsElsewhere func(services []string) bool
 	// Permit is called before a task is started. An ErrTemporary makes the task wait, and any other error rejects it.
 	// Optional.
 	Permit func(ctx context.Context, t state.AssignedTask) error
@@ -94,6 +96,7 @@ type Worker struct {
 	statuses map[string]swarm.TaskStatus
 	changed  chan struct{} // closed and replaced when a status changes
 	stopping bool
+	signalBy time.Time // see KeepOrder
 	contact  contact
 }
 

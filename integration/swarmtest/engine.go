@@ -6,12 +6,15 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/agent/worker/workertest"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/pointer"
 	"github.com/meshswarm/meshswarm/state"
 )
 
@@ -25,10 +28,15 @@ type Container struct {
 	Mounts  []Mount
 
 	rebooted bool
+	// signal is when the container got its stop signal. Copies of the Container share it.
+	signal *atomic.Pointer[time.Time]
 }
 
 // Running reports whether the container is still running.
 func (c Container) Running() bool { return c.Node.engine.containers.Running(c.Task.Task.ID) }
+
+// signaled returns when the container got its stop signal, or zero.
+func (c Container) signaled() time.Time { return pointer.Value(c.signal.Load()) }
 
 // engine adds faults, volumes and reboots to a workertest.Engine, and has every image. A container runs until it is
 // stopped, unless it has one of these arguments:
@@ -36,6 +44,7 @@ func (c Container) Running() bool { return c.Node.engine.containers.Running(c.Ta
 //	exit CODE        it ends at once
 //	sleep DURATION   it then succeeds
 //	migrate VERSION  it succeeds after migrationTime, and its writes leave that Write.Schema
+//	slow DURATION    it runs on, and takes that long to become healthy, and to stop
 //
 // With "memory MIB", it takes that much of Size.Memory.
 type engine struct {
@@ -177,6 +186,28 @@ func (c *controller) Prepare(ctx context.Context) error {
 }
 
 func (c *controller) Start(ctx context.Context) error {
+	if err := c.startContainer(ctx); err != nil {
+		return err
+	}
+	worker.EndTurn(ctx)
+	return c.beSlow(ctx)
+}
+
+// beSlow takes the time of a container with the argument slow.
+func (c *controller) beSlow(ctx context.Context) error {
+	duration := argument(c.task, "slow")
+	if duration == "" {
+		return nil
+	}
+
+	d, err := time.ParseDuration(duration)
+	if err != nil {
+		return err
+	}
+	return ctxtime.Sleep(ctx, d)
+}
+
+func (c *controller) startContainer(ctx context.Context) error {
 	e := c.engine
 	if err := e.call(ctx); err != nil {
 		return err
@@ -197,7 +228,9 @@ func (c *controller) Start(ctx context.Context) error {
 	for i, m := range mounts {
 		mounts[i].Found = e.node.Read(m.Source)
 	}
-	e.started = append(e.started, &Container{Node: e.node, Task: c.task, Started: time.Now(), Mounts: mounts})
+	e.started = append(e.started, &Container{
+		Node: e.node, Task: c.task, Started: time.Now(), Mounts: mounts, signal: new(atomic.Pointer[time.Time]),
+	})
 	e.node.note("starts %s", c.task.Task.Name())
 
 	if duration := argument(c.task, "sleep"); duration != "" {
@@ -256,6 +289,17 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	if err := c.engine.call(ctx); err != nil {
 		return err
 	}
+
+	c.engine.mu.Lock()
+	last := c.lastLocked()
+	c.engine.mu.Unlock()
+	if last != nil && last.Running() {
+		last.signal.CompareAndSwap(nil, new(time.Now()))
+		if err := c.beSlow(ctx); err != nil {
+			return err
+		}
+	}
+
 	defer c.engine.node.disk.changed()
 	return c.Controller.Shutdown(ctx)
 }

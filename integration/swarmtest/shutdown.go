@@ -20,7 +20,7 @@ func (n *Node) Shutdown() error {
 	}
 	const reachable = false // the node asks to be given up
 	n.swarm.observer.setReachable(n.ID, reachable)
-	warning := leaver.Down(n.swarm.Context(), leave.DownMoveTime)
+	warning := leaver.Down(n.swarm.Context(), leave.Unhurried)
 	n.awaitEnd()
 	a.volumes.Stopped()
 	n.PowerOff()

@@ -64,6 +64,12 @@ func (d *dirty) note(v state.View, c state.Change) {
 		if old.IsOnHold() != o.IsOnHold() {
 			tasks = v.Tasks()
 		}
+	case *state.Deploy:
+		old, _ := c.Old.(*state.Deploy)
+		next, _ := c.New.(*state.Deploy)
+		if old == nil || next == nil || !sameDeployForTasks(old, next) {
+			tasks = tasksOfDeploy(v, o)
+		}
 	case *state.Secret:
 		d.noteSites(v, "auth=")
 	case *state.Revision:
@@ -110,6 +116,29 @@ func sameServiceForTasks(a, b *state.Service) bool {
 		return false
 	}
 	return maps.Equal(a.Spec.Labels, b.Spec.Labels) && maps.EqualFunc(a.FormerPorts, b.FormerPorts, maps.Equal)
+}
+
+// sameDeployForTasks is sameNodeForTasks for a deploy.
+func sameDeployForTasks(a, b *state.Deploy) bool {
+	return maps.EqualFunc(state.Dependencies([]*state.Deploy{a}), state.Dependencies([]*state.Deploy{b}), slices.Equal)
+}
+
+// tasksOfDeploy returns the tasks whose order a deploy may affect. It may have left its stack's history.
+func tasksOfDeploy(v state.View, d *state.Deploy) (tasks []*state.Task) {
+	names := map[string]bool{}
+	for name, conditions := range state.Dependencies(append(v.Deploys(d.Stack), d)) {
+		names[name] = true
+		for _, c := range conditions {
+			names[c.Service] = true
+		}
+	}
+
+	for name := range names {
+		if s := v.ServiceByName(name); s != nil {
+			tasks = append(tasks, v.TasksByService(s.ID)...)
+		}
+	}
+	return tasks
 }
 
 // noteSites adds the services that have sites, with an option if that is not empty. Their rows have the swarm's

@@ -286,6 +286,7 @@ type source interface {
 	Revision(serviceID string, spec uint64) *state.Revision
 	Network(id string) *state.Network
 	AssignedWeb(*state.Service) *state.AssignedWeb
+	TaskOrder(*state.Service) state.TaskOrder
 }
 
 // lookup is a view with a cache, because many tasks refer to few services and nodes.
@@ -295,6 +296,7 @@ type lookup struct {
 	services  map[string]*state.Service
 	revisions map[revisionKey]*state.Revision
 	networks  map[string]*state.Network
+	orders    map[*state.Service]*state.TaskOrder
 }
 
 type revisionKey struct {
@@ -306,6 +308,7 @@ func newLookup(v state.View) *lookup {
 	return &lookup{
 		View: v, nodes: map[string]*state.Node{}, services: map[string]*state.Service{},
 		revisions: map[revisionKey]*state.Revision{}, networks: map[string]*state.Network{},
+		orders: map[*state.Service]*state.TaskOrder{},
 	}
 }
 
@@ -323,6 +326,11 @@ func (l *lookup) Revision(serviceID string, spec uint64) *state.Revision {
 	return cached(l.revisions, revisionKey{serviceID, spec}, func(k revisionKey) *state.Revision {
 		return l.View.Revision(k.service, k.spec)
 	})
+}
+
+// TaskOrder implements source.
+func (l *lookup) TaskOrder(s *state.Service) state.TaskOrder {
+	return *cached(l.orders, s, func(s *state.Service) *state.TaskOrder { return new(l.View.TaskOrder(s)) })
 }
 
 func cached[K comparable, V any](cache map[K]*V, key K, find func(K) *V) *V {

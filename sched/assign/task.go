@@ -21,6 +21,7 @@ type taskBody struct {
 	former   state.FormerPorts
 	discards []state.Discard
 	machine  state.TaskMachine
+	order    state.TaskOrder
 	canSleep bool
 	// networks are those that the node needs for this task.
 	networks []string
@@ -38,6 +39,7 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 		}
 		b.machine = s.Machine.For(t)
 		b.canSleep = s.SleepAfter() > 0
+		b.order = v.TaskOrder(s)
 		b.auth = s.RegistryAuthFor(t)
 		b.former = s.FormerPorts[t.SpecVersion]
 		if b.revision != nil && !s.PendingDelete {
@@ -72,6 +74,7 @@ func (b *taskBody) value(func(string) bool) any {
 	a := state.AssignedTask{Task: *b.task, ServiceLabels: b.labels, RegistryAuth: b.auth, FormerPorts: b.former}
 	a.Discards = b.discards
 	a.Machine = b.machine
+	a.Order = b.order
 	a.CanSleep = b.canSleep
 	if b.revision != nil {
 		a.Spec = b.revision.Spec
@@ -89,6 +92,9 @@ func (b *taskBody) same(other body) bool {
 		return false
 	}
 	if !slices.Equal(b.discards, o.discards) || !b.machine.Equal(o.machine) || b.canSleep != o.canSleep {
+		return false
+	}
+	if !b.order.Equal(o.order) {
 		return false
 	}
 	return b.task.Modified == o.task.Modified || isEcho(b.task, o.task)

@@ -24,7 +24,8 @@ const (
 	OtherPort Code = "other-port"
 	// NotHealthyYet is for a task that has failed its health check, and gets more time.
 	NotHealthyYet Code = "not-healthy-yet"
-	// Queued is for a task that waits until its node has started others.
+	// Queued is for a task that waits, for a bounded time, until its dependencies or other tasks of its node have
+	// started.
 	Queued Code = "queued"
 	// RanOnce is for a task that has exited with code 0, and is not restarted because it is no server.
 	RanOnce Code = "ran-once"

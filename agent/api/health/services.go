@@ -292,8 +292,8 @@ func keepsCrashing(t *swarm.Task) bool {
 	return !isPeriodic && reason.TaskErr(t).Code == reason.KeepsCrashing
 }
 
-// startingFor returns for how long a task that does not run yet has been in its state. A wait in its node's queue is no
-// sign of trouble, because that queue always moves.
+// startingFor returns for how long a task that does not run yet has been in its state. A wait for other tasks is no
+// sign of trouble, because it is bounded.
 func startingFor(t *swarm.Task, now time.Time) time.Duration {
 	if reason.TaskMessage(t).Code == reason.Queued {
 		return 0

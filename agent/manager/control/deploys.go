@@ -31,6 +31,9 @@ func (r request) listDeploys() (any, error) {
 				Phase: run.Phase, Began: run.Began, Previous: run.Previous, Undone: run.Undone, Stayed: run.Stayed,
 				Protected: run.Protected,
 			}
+			for _, l := range run.Listed { // `stack rm` needs their order
+				shown.Run.Listed = append(shown.Run.Listed, state.ListedService{Name: l.Name, After: l.After})
+			}
 			for _, c := range run.Changes {
 				c.Before, c.BeforeLogin = nil, ""
 				shown.Run.Changes = append(shown.Run.Changes, c)

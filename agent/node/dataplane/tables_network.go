@@ -18,17 +18,20 @@ type networkView struct {
 	endpoints []state.Endpoint // ordered by task ID
 	nodes     []netip.Addr     // the mesh address of each endpoint's node
 	services  map[string]state.AssignedService
+	needed    map[string]bool // by ID, whether a service is in view.stillNeeded
 }
 
 // networks divides the view and its endpoints by network ID.
 func (v view) networks(endpoints []state.Endpoint) map[string]*networkView {
 	out := make(map[string]*networkView, len(v.Networks))
 	for id, n := range v.Networks {
-		out[id] = &networkView{network: n, services: map[string]state.AssignedService{}}
+		out[id] = &networkView{network: n, services: map[string]state.AssignedService{}, needed: map[string]bool{}}
 	}
+	needed := v.stillNeeded()
 	addService := func(network, service string) {
 		if s, ok := v.Services[service]; ok && out[network] != nil {
 			out[network].services[service] = s
+			out[network].needed[service] = needed[s.Name]
 		}
 	}
 	for _, e := range endpoints {
@@ -93,6 +96,9 @@ func (v networkView) table() netstack.Network {
 		s := v.services[id]
 		for _, addr := range s.VIPs[n.ID] {
 			vip := netstack.VIP{Addr: addr, Service: s.Name, Backends: backends(n.ID, addr, tasks[s.ID])}
+			if v.needed[s.ID] {
+				keepServing(vip.Backends)
+			}
 			addPeers(&vip, n.ID, peers[s.ID])
 			out.VIPs = append(out.VIPs, vip)
 		}

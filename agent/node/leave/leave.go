@@ -46,7 +46,7 @@ const (
 type Leaver struct {
 	Settings    config.Settings
 	Assignments *dataplane.Assignments
-	Worker      interface{ Stop(context.Context) error }
+	Worker      taskStopper
 	Executor    remover
 	Volumes     interface {
 		UnmountAll(ctx context.Context, connected bool) error
@@ -75,6 +75,12 @@ type Leaver struct {
 	waitsFor atomic.Value
 }
 
+// taskStopper is the part of worker.Worker that a Leaver needs.
+type taskStopper interface {
+	KeepOrder(deadline time.Time)
+	Stop(ctx context.Context) error
+}
+
 // WaitsFor tells users what Leave or Down is waiting for. It is empty when neither is running.
 func (l *Leaver) WaitsFor() string {
 	what, _ := l.waitsFor.Load().(string)
@@ -88,6 +94,7 @@ func (l *Leaver) Leave(ctx context.Context, force bool) error {
 		return fmt.Errorf("%w: the containers of this node's tasks would stay. Start it, or leave with --force", err)
 	}
 	l.Disconnect()
+	l.Worker.KeepOrder(Unhurried.orderEnd())
 	l.handOver(ctx)
 	l.waitsFor.Store("the other managers")
 	if m := l.Cluster(); m != nil {
@@ -146,11 +153,12 @@ func ordered(tasks map[string]state.AssignedTask) bool {
 	return true
 }
 
-// Down stops the node and its tasks; the membership stays on disk. First it waits up to moveTime for volumes that are
-// moving to other nodes.
-func (l *Leaver) Down(ctx context.Context, moveTime time.Duration) error {
+// Down stops the node and its tasks; the membership stays on disk. First it waits for volumes that are moving to
+// other nodes.
+func (l *Leaver) Down(ctx context.Context, limits Limits) error {
 	defer l.waitsFor.Store("")
-	l.awaitMoves(ctx, moveTime)
+	l.awaitMoves(ctx, limits.moves)
+	l.Worker.KeepOrder(limits.orderEnd())
 	var others errgroup.Group
 	if l.StopByHand != nil {
 		others.Go(func() error { return l.StopByHand(ctx) })
@@ -185,7 +193,12 @@ func (l *Leaver) engineAnswers(ctx context.Context) error {
 func (l *Leaver) stop(ctx context.Context) error {
 	names, grace := l.running()
 	l.waitsFor.Store("its tasks to stop: " + strings.Join(names, ", "))
-	ctx, cancel := context.WithTimeoutCause(ctx, grace+StopTime, errors.New("the container engine does not stop them"))
+
+	limit := grace + StopTime
+	if l.HasOrder() {
+		limit += state.OrderWait
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("the container engine does not stop them"))
 	defer cancel()
 	ctx, end := context.WithCancelCause(ctx)
 	watched := make(chan struct{})

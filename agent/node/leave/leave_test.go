@@ -25,6 +25,8 @@ type stopped struct {
 	was         swarm.TaskState
 }
 
+func (*stopped) KeepOrder(time.Time) {}
+
 func (s *stopped) Stop(context.Context) error {
 	s.was = s.assignments.Get().Tasks["t1"].Task.DesiredState
 	return nil
@@ -46,13 +48,15 @@ func TestDownTellsTheLeaderFirst(t *testing.T) {
 		End:             func(cause error) { end = cause },
 		AnnounceLeaving: func() { go tell(swarm.TaskStateShutdown) }, // as the leader does
 	}
-	if err := l.Down(t.Context(), time.Minute); err != nil || end != ErrDown || worker.was != swarm.TaskStateShutdown {
+	if err := l.Down(t.Context(), Unhurried); err != nil || end != ErrDown || worker.was != swarm.TaskStateShutdown {
 		t.Errorf("down: %v; the node's end: %v; the task was to be %q when it was stopped", err, end, worker.was)
 	}
 }
 
 // stuck is a worker whose engine does not stop its tasks.
 type stuck struct{}
+
+func (stuck) KeepOrder(time.Time) {}
 
 func (stuck) Stop(ctx context.Context) error {
 	<-ctx.Done()
@@ -68,7 +72,7 @@ func (noVolumes) UnmountAll(context.Context, bool) error { return nil }
 func TestEndWithoutEngine(t *testing.T) {
 	for name, do := range map[string]func(context.Context, *Leaver) error{
 		"down": func(ctx context.Context, l *Leaver) error {
-			err := l.Down(ctx, time.Minute)
+			err := l.Down(ctx, Unhurried)
 			if !errors.Is(err, control.ErrStillRunning) {
 				t.Errorf("down says %v", err)
 			}
@@ -127,6 +131,7 @@ func (h *heldSets) Stopping() {
 	h.steps = append(h.steps, fmt.Sprint("announce", moving))
 }
 
+func (h *heldSets) KeepOrder(time.Time)         {}
 func (h *heldSets) Stop(context.Context) error  { h.steps = append(h.steps, "stop"); return nil }
 func (h *heldSets) Flush(context.Context) error { h.steps = append(h.steps, "flush"); return h.unsent }
 
@@ -153,7 +158,7 @@ func TestDownWithVolumes(t *testing.T) {
 					Ping: func(context.Context) error { return nil },
 					End:  func(cause error) { end = cause },
 				}
-				err := l.Down(t.Context(), time.Minute)
+				err := l.Down(t.Context(), Limits{moves: time.Minute})
 				if got := strings.Join(h.steps, " "); got != c.want || end != ErrDown {
 					t.Errorf("steps %q, want %q; the node's end: %v", got, c.want, end)
 				}

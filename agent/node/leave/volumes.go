@@ -13,10 +13,6 @@ import (
 )
 
 const (
-	// A volume's move may take DownMoveTime when a user stops the node, but only ShutdownMoveTime when the machine
-	// shuts down, because systemd may kill the node after 90 s. `doctor` and `status` warn if the node would get less
-	// time.
-	DownMoveTime, ShutdownMoveTime = 24 * time.Hour, 30 * time.Second
 	// flushTime bounds the final snapshots and their copies.
 	flushTime = 10 * time.Minute
 	// releaseTime is how long the only manager waits for holders to learn that they need no lease.

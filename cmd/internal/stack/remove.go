@@ -90,8 +90,8 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 	if err != nil {
 		return err
 	}
-	for _, s := range have.sortedServices() {
-		r.add(objectRemoval{kind: "service", name: s.Spec.Name, id: s.ID})
+	if err := r.addServices(ctx, have.sortedServices()); err != nil {
+		return err
 	}
 
 	// At once, so that a new deploy of the stack finds none of them.

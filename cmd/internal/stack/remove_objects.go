@@ -19,13 +19,14 @@ import (
 	"github.com/meshswarm/meshswarm/state"
 )
 
-// stackRemoval removes the objects of a stack in order, with one round trip for all of them.
+// stackRemoval removes the objects of a stack in order, with one round trip for all that need no wait.
 type stackRemoval struct {
 	p     *command.Program
 	node  *client.Client
 	stack string
 
-	queue []objectRemoval
+	history []*state.Deploy
+	queue   []objectRemoval
 	// found is set if the stack has anything.
 	found  bool
 	failed []error
@@ -54,6 +55,9 @@ func (r *stackRemoval) endHistory(ctx context.Context) (*stackState, error) {
 	history, err := api.New(r.node).Deploys(ctx, r.stack)
 	if err != nil {
 		r.fail(fmt.Errorf("remove the history: %w", err))
+	}
+	for i := range history {
+		r.history = append(r.history, &history[i])
 	}
 	if len(history) > 0 {
 		r.add(objectRemoval{kind: kindHistory})

@@ -274,6 +274,7 @@ func (x *Index) task(t *state.Task) state.AssignedTask {
 			a.ServiceLabels = egress.Hold(a.ServiceLabels)
 		}
 		a.Machine = s.Machine.For(t)
+		a.Order = x.view.TaskOrder(s)
 		a.CanSleep = s.SleepAfter() > 0
 		a.RegistryAuth = s.RegistryAuthFor(t)
 		a.FormerPorts = s.FormerPorts[t.SpecVersion]

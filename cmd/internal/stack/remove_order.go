@@ -1,0 +1,61 @@
+package stack
+
+import (
+	"context"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/state"
+)
+
+// addServices queues the removal of services. A removed service gets no new connections, so each is removed only after
+// the tasks of its dependents have ended. All those waits together take at most state.OrderWait.
+func (r *stackRemoval) addServices(ctx context.Context, services []swarm.Service) error {
+	patience, cancel := context.WithTimeout(ctx, state.OrderWait)
+	defer cancel()
+
+	// A service has more dependents than each of its dependents has.
+	dependents := map[string][]string{}
+	for _, s := range services {
+		dependents[s.ID] = state.OrderOf(r.history, s.Spec.Name).Dependents
+	}
+	slices.SortStableFunc(services, func(a, b swarm.Service) int {
+		return len(dependents[a.ID]) - len(dependents[b.ID])
+	})
+
+	for i, s := range services {
+		var first []string
+		for _, other := range services[:i] {
+			if slices.Contains(dependents[s.ID], other.Spec.Name) {
+				first = append(first, other.ID)
+			}
+		}
+		if len(first) > 0 {
+			if err := r.send(ctx); err != nil {
+				return err
+			}
+			r.awaitStop(patience, first)
+		}
+
+		r.add(objectRemoval{kind: "service", name: s.Spec.Name, id: s.ID})
+	}
+	return nil
+}
+
+// awaitStop waits until no task of the services with these IDs is running, or until ctx ends. It gives up after any
+// failure, because the stack has to go even if its order cannot be kept.
+func (r *stackRemoval) awaitStop(ctx context.Context, services []string) {
+	runs := func(t swarm.Task) bool {
+		return t.Status.State == swarm.TaskStateRunning && slices.Contains(services, t.ServiceID)
+	}
+
+	for len(r.failed) == 0 {
+		tasks, err := r.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(r.stack)})
+		if err != nil || !slices.ContainsFunc(tasks, runs) || ctxtime.Sleep(ctx, converge.Poll) != nil {
+			return
+		}
+	}
+}
