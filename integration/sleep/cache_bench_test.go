@@ -27,6 +27,7 @@ import (
 var (
 	cached    = flag.Int("cached", 500, "how many stacks that can sleep BenchmarkSleepCache has")
 	crawlTime = flag.Duration("crawl-time", 20*time.Minute, "how long its crawler visits them")
+	crawlPace = flag.Duration("crawl-pace", time.Second, "the least time from one of its visits to the next")
 )
 
 // largeServer is like server, and holds 100 MiB, which dd cannot write into the pipe.
@@ -169,6 +170,7 @@ func (c *cache) crawl() {
 			c.b.Errorf("s%d answers %d, %v", stack, status, err)
 		}
 		waits = append(waits, time.Since(asked).Seconds())
+		<-time.After(*crawlPace - time.Since(asked))
 	}
 
 	c.b.ReportMetric(float64(len(waits)), "visits")

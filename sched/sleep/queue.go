@@ -24,8 +24,9 @@ const (
 type queue struct {
 	log     *slog.Logger
 	waiting map[string]*waiter
-	// awake has those that can sleep, and growing those of them that are starting tasks.
-	awake, growing map[string]bool
+	// awake has those that can sleep. admitted has those of them that the queue is waking, and growing those that start
+	// tasks for another reason, and so have no room yet.
+	awake, admitted, growing map[string]bool
 	// next is when serve has to be called again; zero is never. Calls before paused do nothing.
 	next, paused time.Time
 }
@@ -36,7 +37,10 @@ type waiter struct {
 }
 
 func newQueue(log *slog.Logger) *queue {
-	return &queue{log: log, waiting: map[string]*waiter{}, awake: map[string]bool{}, growing: map[string]bool{}}
+	return &queue{
+		log: log, waiting: map[string]*waiter{},
+		awake: map[string]bool{}, admitted: map[string]bool{}, growing: map[string]bool{},
+	}
 }
 
 // note takes what a stack has decided.
@@ -51,6 +55,9 @@ func (q *queue) note(st *stack) {
 		q.waiting[st.name] = &waiter{since: st.now}
 	}
 
+	if !st.has(state.SleepWaking) {
+		delete(q.admitted, st.name)
+	}
 	delete(q.awake, st.name)
 	delete(q.growing, st.name)
 	if st.sleepAfter() == 0 || st.staysAsleep() {
@@ -58,7 +65,7 @@ func (q *queue) note(st *stack) {
 	}
 
 	q.awake[st.name] = true
-	if st.isGrowing() {
+	if !q.admitted[st.name] && st.isGrowing() {
 		q.growing[st.name] = true
 	}
 }
@@ -88,6 +95,9 @@ func (q *queue) serve(view state.View, usage Usage, now time.Time, decided func(
 		st := decided(name)
 		r.admit(st)
 		q.note(st)
+		if st.wanted == "" {
+			q.admitted[name] = true
+		}
 		q.logLongWait(st)
 	}
 
