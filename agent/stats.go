@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/node/stats"
 	"github.com/meshswarm/meshswarm/agent/worker"
 	"github.com/meshswarm/meshswarm/engine"
+	"github.com/meshswarm/meshswarm/internal/gcpolicy"
 	"github.com/meshswarm/meshswarm/netstack"
 )
 
@@ -56,8 +57,8 @@ func newLoadMeter(w *worker.Worker, assignments *dataplane.Assignments, builtin 
 	}
 
 	return stats.NewLoadMeter(stats.SamplerConfig{
-		Root: os.DirFS("/"), Containers: sleepers, Builtin: builtin, Memory: engine.Memory,
-	})
+		Root: os.DirFS("/"), Containers: sleepers, Builtin: builtin, Memory: engine.Footprint,
+	}, gcpolicy.Headroom)
 }
 
 func runningContainers(w *worker.Worker) map[string]stats.Container {

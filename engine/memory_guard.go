@@ -142,6 +142,16 @@ func Memory(pid int) uint64 {
 	return uint64(used)
 }
 
+// Footprint is like Memory, and includes the container's shim and gVisor.
+func Footprint(pid int) uint64 {
+	u := shim.Usage{Pid: pid}
+	used, err := u.Read(0)
+	if err != nil {
+		return 0
+	}
+	return uint64(used + u.Overhead())
+}
+
 // running is a container that runs, and the ID of its first process.
 type running struct {
 	*ctr

@@ -45,8 +45,8 @@ type cache struct {
 	machines []lab.SmallMachine
 }
 
-// BenchmarkSleepCache has stacks that need several times the memory of three nodes of 1 GiB. A crawler visits one after
-// another, and then all are requested at once. Nothing may be killed, and the leader must stay.
+// BenchmarkSleepCache has stacks that need several times the memory of three nodes of 1 GiB. All are requested at once,
+// and then a crawler visits one after another. Nothing may be killed, and the leader must stay.
 func BenchmarkSleepCache(b *testing.B) {
 	c := &cache{b: b}
 	for range cacheNodes {
@@ -59,10 +59,11 @@ func BenchmarkSleepCache(b *testing.B) {
 	c.Swarm(cacheNodes)
 
 	c.phase("deploys", c.deploy)
-	<-time.After(30 * time.Second)
-	atRest := c.phase("rest", func() { <-time.After(time.Minute) })
-	inCrawl := c.phase("crawl", c.crawl)
 	c.phase("rush", c.rush)
+	<-time.After(20 * time.Second)
+	inCrawl := c.phase("crawl", c.crawl)
+	<-time.After(20 * time.Second)
+	atRest := c.phase("rest", func() { <-time.After(time.Minute) })
 
 	b.ReportMetric(inCrawl/atRest, "×p99")
 }

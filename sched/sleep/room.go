@@ -14,7 +14,7 @@ const unlimited = 1 << 60
 
 // reserve returns how much of a node's memory no stack wakes into. The kernel counts the cached code of programs as
 // available, and a machine thrashes without it.
-func reserve(load *Load) int64 { return min(max(load.Total/6, 96<<20), 1<<30) }
+func reserve(load *Load) int64 { return min(max(load.Total/5, 96<<20), 1<<30) }
 
 // lacksMemory reports whether a node has less than its reserve, and tasks that can sleep.
 func lacksMemory(usage Usage) bool {

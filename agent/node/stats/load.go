@@ -20,14 +20,15 @@ const (
 	// A task is quiet if it has used less than the quietShare-th part of a processor for quietTime.
 	quietTime  = 3 * time.Second
 	quietShare = 5
-	// taskOverhead is the memory that a task needs outside of its container: its shim and its network.
-	taskOverhead = 4 << 20
+	// taskOverhead is the memory that a task needs in the kernel and in the agent.
+	taskOverhead = 3 << 20
 )
 
 // A LoadMeter measures the memory that is left for stacks that sleep, and what their tasks use. The leader decides from
 // that which of them wake up (sched/sleep). It is safe for concurrent use.
 type LoadMeter struct {
-	cfg SamplerConfig
+	cfg      SamplerConfig
+	headroom func() int64
 
 	load           atomic.Pointer[sleep.Load]
 	changed, poked chan struct{} // capacity 1
@@ -47,9 +48,11 @@ type watchedTask struct {
 }
 
 // NewLoadMeter returns a LoadMeter. cfg.Containers returns only those that can sleep. Traffic and Describe are unused.
-func NewLoadMeter(cfg SamplerConfig) *LoadMeter {
+// headroom returns by how many bytes the agent may grow at any time, which are not available to tasks.
+func NewLoadMeter(cfg SamplerConfig, headroom func() int64) *LoadMeter {
 	return &LoadMeter{
-		cfg: cfg, changed: make(chan struct{}, 1), poked: make(chan struct{}, 1), tasks: map[string]*watchedTask{},
+		cfg: cfg, headroom: headroom, tasks: map[string]*watchedTask{},
+		changed: make(chan struct{}, 1), poked: make(chan struct{}, 1),
 	}
 }
 
@@ -143,7 +146,8 @@ func (m *LoadMeter) read(t *watchedTask, c Container, now time.Time) {
 // machine returns a Load without tasks.
 func (m *LoadMeter) machine() *sleep.Load {
 	memory := readMemory(m.cfg.Root, m.cfg.Builtin)
-	return &sleep.Load{Total: int64(memory.Total), Available: int64(memory.Available - memory.Uncertain/2)}
+	available := int64(memory.Available-memory.Uncertain/2) - m.headroom()
+	return &sleep.Load{Total: int64(memory.Total), Available: max(available, 0)}
 }
 
 // isAboutSame reports whether the leader would decide alike with both loads.

@@ -15,7 +15,8 @@ func TestLoadMeter(t *testing.T) {
 	const mib, group = 1 << 20, "sys/fs/cgroup/abc/"
 	files := mapFS(map[string]string{"proc/7/cgroup": "0::/abc\n"})
 	containers := map[string]Container{"task": {ID: "abc", PID: 7}}
-	m := NewLoadMeter(SamplerConfig{Root: files, Containers: func() map[string]Container { return containers }})
+	cfg := SamplerConfig{Root: files, Containers: func() map[string]Container { return containers }}
+	m := NewLoadMeter(cfg, func() int64 { return mib })
 
 	task := func(memory, peak int64, quiet bool) map[string]sleep.TaskLoad {
 		used := sleep.TaskLoad{Memory: memory*mib + taskOverhead, Peak: peak*mib + taskOverhead, Quiet: quiet}
@@ -55,7 +56,7 @@ func TestLoadMeter(t *testing.T) {
 		default:
 		}
 		if step.want != nil {
-			want = &sleep.Load{Total: 1 << 30, Available: step.available * mib, Tasks: step.want}
+			want = &sleep.Load{Total: 1 << 30, Available: (step.available - 1) * mib, Tasks: step.want}
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s: %s", step.name, diff)
