@@ -20,7 +20,7 @@ func (rs *restarter) awaitsDependencies(s *serviceInfo, t *state.Task) bool {
 	if before == nil {
 		return false
 	}
-	needs := b.view.TaskOrder(s.service).Needs
+	needs := rs.needsOf(s)
 	if len(needs) == 0 {
 		return false
 	}
@@ -52,6 +52,24 @@ func (rs *restarter) awaitsDependencies(s *serviceInfo, t *state.Task) bool {
 		rs.draft.setStatus(t, t.Status.State, message, t.StatusErr())
 	}
 	return true
+}
+
+// needsOf returns the conditions for a service's start, except those of its dependencies that are running.
+func (rs *restarter) needsOf(s *serviceInfo) []state.Condition {
+	runs := func(name string) bool {
+		other := rs.stacks.sibling(s, name)
+		if other == nil {
+			return false
+		}
+
+		for _, p := range other.places {
+			if slices.ContainsFunc(p.tasks, func(t *state.Task) bool { return serves(t) && rs.b.isConfirmed(t) }) {
+				return true
+			}
+		}
+		return false
+	}
+	return state.NeedsOf(state.Dependencies(rs.stacks.stackHistory(s)), s.service.Spec.Name, runs)
 }
 
 // takenFromPlace returns the predecessor of a task, if neither an update, a stop of the stack nor the program itself

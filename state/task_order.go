@@ -55,11 +55,12 @@ func (v View) TaskOrder(s *Service) TaskOrder {
 // OrderOf returns the order of a service's tasks according to its stack's history.
 func OrderOf(history []*Deploy, service string) TaskOrder {
 	after := Dependencies(history)
-	return TaskOrder{Needs: needsOf(after, service), Dependents: dependentsOf(after, service)}
+	return TaskOrder{Needs: NeedsOf(after, service, nil), Dependents: dependentsOf(after, service)}
 }
 
-// needsOf returns the conditions on the way from a service to all that it depends on, the nearest first.
-func needsOf(after map[string][]Condition, service string) (needs []Condition) {
+// NeedsOf returns the conditions on the way from a service to all that it depends on, the nearest first. The way ends
+// at a service for which runs is true, because that has passed its own conditions. runs may be nil.
+func NeedsOf(after map[string][]Condition, service string, runs func(service string) bool) (needs []Condition) {
 	seen := map[Condition]bool{}
 	for next := slices.Clone(after[service]); len(next) > 0; next = next[1:] {
 		c := next[0]
@@ -68,6 +69,9 @@ func needsOf(after map[string][]Condition, service string) (needs []Condition) {
 		}
 		seen[c] = true
 		needs = append(needs, c)
+		if runs != nil && runs(c.Service) {
+			continue
+		}
 
 		for _, further := range after[c.Service] {
 			further.Optional = further.Optional || c.Optional
