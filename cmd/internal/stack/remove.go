@@ -46,7 +46,7 @@ func removeCommand(p *command.Program) *cli.Command {
 			"copies, even if the stack is already gone. External volumes, those that something else mounts, and " +
 			"off-site backups stay.",
 		Flags: []cli.Flag{
-			flags.Bool(&o.detach, "detach,d", "Do not wait for the tasks to stop"),
+			flags.Bool(&o.detach, "detach,d", "Wait only for the tasks that have to stop before others"),
 			flags.Bool(&o.force, "force,f", "Do not ask before deleting volumes"),
 			flags.Bool(&o.volumes, "volumes,v", "Also delete the stack's volumes, with their data"),
 		},

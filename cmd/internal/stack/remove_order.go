@@ -26,6 +26,13 @@ func (r *stackRemoval) addServices(ctx context.Context, services []swarm.Service
 		return len(dependents[a.ID]) - len(dependents[b.ID])
 	})
 
+	// The history has the order, which a command that is repeated after an interruption needs again.
+	hasOrder := slices.ContainsFunc(services, func(s swarm.Service) bool { return len(dependents[s.ID]) > 0 })
+	if at := slices.Index(r.queue, objectRemoval{kind: kindHistory}); hasOrder && at >= 0 {
+		r.queue = slices.Delete(r.queue, at, at+1)
+		defer r.add(objectRemoval{kind: kindHistory})
+	}
+
 	for i, s := range services {
 		var first []string
 		for _, other := range services[:i] {
