@@ -147,6 +147,21 @@ func (st *stack) canMakeRoom() bool {
 	})
 }
 
+// isStuck reports whether the stack stays awake until somebody repairs it.
+func (st *stack) isStuck() bool {
+	fails := func(t *state.Task) bool {
+		hasFailed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
+		return hasFailed || (isStarting(t) && (t.Crashes > 0 || t.Status.Err != ""))
+	}
+
+	return slices.ContainsFunc(st.services, func(s *state.Service) bool {
+		u := s.UpdateStatus
+		isPaused := u != nil && (u.State == swarm.UpdateStatePaused || u.State == swarm.UpdateStateRollbackPaused)
+		isFailing := !s.Mode().Job() && slices.ContainsFunc(currentTasks(st.view.TasksByService(s.ID)), fails)
+		return s.Sleep.Phase == "" && (isPaused || isFailing || st.view.PathLostInStop(s) != "")
+	})
+}
+
 // isDisplaced reports whether a task is on its way to replace one that has lost its node. Nothing is wrong with it, and
 // it has no work yet.
 func (st *stack) isDisplaced(t *state.Task) bool {

@@ -92,6 +92,7 @@ func (r *room) add(st *stack) {
 	}
 
 	res := &resident{stack: st, holds: map[string]int64{}, isIdle: st.canMakeRoom(), lastUse: st.lastUse()}
+	isStuck := !res.isIdle && st.isStuck()
 	for _, p := range st.parts() {
 		s := r.spaces[p.node]
 		if s == nil {
@@ -100,6 +101,7 @@ func (r *room) add(st *stack) {
 
 		holds := max(p.uses, p.needs)
 		switch {
+		case isStuck: // no stack should wait for it
 		case !res.isIdle:
 			s.inUse += holds
 		case isStarting(p.task):

@@ -173,6 +173,13 @@ func TestRoom(t *testing.T) {
 			w.want("a:waking@n")
 			w.want("")
 		},
+		"no stack waits for one that is broken": func(w cacheWorld) {
+			w.node("n", 0)
+			w.idle("b", "n", 100)
+			w.task("b", func(t *state.Task) { t.Status.State, t.Crashes = swarm.TaskStateReady, 5 })
+			w.wanted("a", "n", 100)
+			w.want("a:waking@n")
+		},
 		"nothing sleeps in vain, and a small stack passes a large one": func(w cacheWorld) {
 			w.node("n", 20)
 			w.idle("b", "n", 20)

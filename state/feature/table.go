@@ -12,6 +12,7 @@ var table = []*Feature{
 	GuardedPorts,
 	LastingClaims,
 	PassiveSites,
+	SleepMemory,
 	StackInputs,
 	StoreLosses,
 	UnnamedInUpdates,
