@@ -15,19 +15,29 @@ const LabelMayFinish = "meshswarm-stack.may-finish"
 
 // MayFinish reports whether an exit with code 0 would end the task's work for good, by LabelMayFinish.
 func (t *AssignedTask) MayFinish() bool {
-	if t.ServiceLabels[LabelMayFinish] != "true" || t.Spec.RestartPolicy != nil || !t.Task.IsReplica() {
-		return false
-	}
-
-	hasClients := t.ServiceLabels[LabelWeb] != "" || len(portsOf(t.EndpointSpec)) > 0
-	return !hasClients && !t.Task.Served
+	return t.ServiceLabels[LabelMayFinish] == "true" && t.Spec.RestartPolicy == nil && t.mayBeNoServer()
 }
 
-// MayFinish is AssignedTask.MayFinish for a task that follows the service's spec.
-func (s *Service) MayFinish(t *Task) bool {
+// MayBeCommand is like MayFinish, and includes the restart policies under which code 0 ends any task for good.
+func (t *AssignedTask) MayBeCommand() bool {
+	return t.MayFinish() || (endsAtSuccess(t.Spec.RestartPolicy) && t.mayBeNoServer())
+}
+
+func (t *AssignedTask) mayBeNoServer() bool {
+	hasClients := t.ServiceLabels[LabelWeb] != "" || len(portsOf(t.EndpointSpec)) > 0
+	return t.Task.IsReplica() && !hasClients && !t.Task.Served
+}
+
+// MayBeCommand is AssignedTask.MayBeCommand for a task that follows the service's spec.
+func (s *Service) MayBeCommand(t *Task) bool {
 	a := AssignedTask{Task: *t, Spec: s.Spec.TaskTemplate, EndpointSpec: s.Spec.EndpointSpec}
 	a.ServiceLabels = s.Spec.Labels
-	return a.MayFinish()
+	return a.MayBeCommand()
+}
+
+func endsAtSuccess(policy *swarm.RestartPolicy) bool {
+	return policy != nil && (policy.Condition == swarm.RestartPolicyConditionNone ||
+		policy.Condition == swarm.RestartPolicyConditionOnFailure)
 }
 
 // Finished reports whether a task in a state, whose message has a code, has done the work of a service with this spec:
@@ -41,8 +51,7 @@ func Finished(spec *swarm.ServiceSpec, reached swarm.TaskState, message reason.C
 	if policy == nil {
 		return message == reason.RanOnce && MayExit(spec)
 	}
-	return policy.Condition == swarm.RestartPolicyConditionNone ||
-		policy.Condition == swarm.RestartPolicyConditionOnFailure
+	return endsAtSuccess(policy)
 }
 
 // HasFinished reports whether a task is a replica that has done the service's work.

@@ -44,8 +44,8 @@ type Observed struct {
 	// AwaitsOldTasks is set if the task cannot start until older tasks on its node have stopped, because they
 	// use a volume that it must have alone or update first.
 	AwaitsOldTasks bool
-	// Served is set once the task has listened on any port, or passed a health check. Only tasks that MayFinish are
-	// examined.
+	// Served is set once the task has listened on any port, or passed a health check. Only tasks that
+	// MayBeCommand are examined.
 	Served bool
 	// Probes has the results for the ProbedSites on whose ports the task listens.
 	Probes []ProbeResult

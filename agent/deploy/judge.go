@@ -217,7 +217,8 @@ func (r *run) count(s *Service, since time.Time) verdict {
 // endedWell reports whether a task has exited with code 0 in a service that no client waits for. After a change of the
 // service, it must also have lasted for the monitoring period.
 func (r *run) endedWell(s *Service, t Task) bool {
-	if t.Status.State != swarm.TaskStateComplete || t.Served || !state.MayExit(&s.Spec) {
+	isRestarted := t.Served && s.Spec.TaskTemplate.RestartPolicy == nil
+	if t.Status.State != swarm.TaskStateComplete || isRestarted || !state.MayExit(&s.Spec) {
 		return false
 	}
 	return t.Lasted > s.monitor() || r.change(s.Spec.Name) == nil

@@ -22,9 +22,15 @@ func (r *runner) mayFinish() bool {
 	return t.MayFinish() && !state.ObservedOf(r.status).Served
 }
 
-// lookForServer records in the status that a running task is a server, if that decides whether it is restarted.
+// awaitsServer reports whether the task's restart or its stack's sleep depends on its turning out to be a server.
+func (r *runner) awaitsServer() bool {
+	t := r.task()
+	return (t.MayFinish() || (t.CanSleep && t.MayBeCommand())) && !state.ObservedOf(r.status).Served
+}
+
+// lookForServer records in the status that a running task is a server, if that matters.
 func (r *runner) lookForServer(ctx context.Context) {
-	if !r.mayFinish() || !r.serves(ctx) {
+	if !r.awaitsServer() || !r.serves(ctx) {
 		return
 	}
 

@@ -162,7 +162,7 @@ func (r *runner) wait(ctx context.Context) error {
 
 		pause := max(time.Since(began)/10, 5*minLook)
 		switch {
-		case r.mayFinish():
+		case r.awaitsServer():
 			return min(pause, maxServerLook), true
 		case r.w.cfg.Listeners == nil, !missing() && probing:
 			return 0, true

@@ -99,7 +99,7 @@ const longestCommand = time.Hour
 // such a command, except that it runs on. Once a sleep has stopped it, its successors do not have to show that again.
 func (st *stack) isCommand(s *state.Service, t *state.Task) bool {
 	hasRunOn := !t.RunningAt.IsZero() && st.now.Sub(t.RunningAt) >= longestCommand
-	if !s.MayFinish(t) || hasRunOn {
+	if !s.MayBeCommand(t) || hasRunOn {
 		return false
 	}
 

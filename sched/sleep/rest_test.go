@@ -57,6 +57,12 @@ func TestWhatIsACommand(t *testing.T) {
 		want    string
 	}{
 		"a server": {func(w *world) { w.task("db.1", func(t *state.Task) { t.Served = true }) }, "closing closing"},
+		"a command with a restart policy": {func(w *world) {
+			w.service("db", func(s *state.Service) {
+				delete(s.Spec.Labels, state.LabelMayFinish)
+				s.Spec.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
+			})
+		}, "awake awake"},
 		"a worker that has slept": {func(w *world) {
 			w.addEarlierTask("slept", stop)
 			wake(w)
