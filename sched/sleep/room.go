@@ -125,7 +125,10 @@ func (r *room) add(st *stack) {
 // would wake up into the same memory.
 func (r *room) keepReserve() {
 	for _, node := range slices.Sorted(maps.Keys(r.spaces)) {
-		for r.spaces[node].soon() < 0 && r.countOn(node) > 1 && r.closeOldestOn([]string{node}) {
+		for r.spaces[node].soon() < 0 && r.countOn(node) > 1 {
+			if !r.closeOldestOn([]string{node}) {
+				break
+			}
 		}
 	}
 }
