@@ -18,6 +18,9 @@ const (
 	guessedMemory = 64 << 20
 	// leastAwake is how long a stack stays awake after a start, a deploy or a job, even if another one needs its room.
 	leastAwake = 5 * time.Second
+	// A task has taken its memory when it has run for growthTime, or has made no progress towards that for stallTime.
+	growthTime = 5 * time.Second
+	stallTime  = time.Minute
 )
 
 // part is a task that a stack has, or gets when it wakes up.
@@ -166,12 +169,17 @@ func (st *stack) isStuck() bool {
 // it has no work yet.
 func (st *stack) isDisplaced(t *state.Task) bool {
 	findsNoNode := t.NodeID == "" && t.Status.Err != ""
-	if !isStarting(t) || t.Crashes > 0 || findsNoNode {
+	return isStarting(t) && !findsNoNode && replacesLostTask(st.view, t)
+}
+
+// replacesLostTask reports whether a task follows one that no crash, update or stop of the stack has ended.
+func replacesLostTask(view state.View, t *state.Task) bool {
+	if t.Crashes > 0 {
 		return false
 	}
 
 	var before *state.Task
-	for _, other := range st.view.TasksByService(t.ServiceID) {
+	for _, other := range view.TasksByService(t.ServiceID) {
 		isEarlier := other.Place() == t.Place() && other.CreatedAt.Before(t.CreatedAt)
 		if isEarlier && (before == nil || other.CreatedAt.After(before.CreatedAt)) {
 			before = other
@@ -179,6 +187,20 @@ func (st *stack) isDisplaced(t *state.Task) bool {
 	}
 	return before != nil && !before.Stopped && before.SpecVersion == t.SpecVersion &&
 		before.Status.State != swarm.TaskStateFailed && before.Status.State != swarm.TaskStateRejected
+}
+
+// isReturning reports whether a task that never sleeps has yet to take its memory again, after a reboot or a failover.
+func isReturning(view state.View, t *state.Task, now time.Time) bool {
+	isGrowing := now.Sub(t.RunningAt) < growthTime
+	if isStarting(t) {
+		isGrowing = now.Sub(t.AppliedAt) < stallTime
+	}
+	if !isLive(t) || !isGrowing {
+		return false
+	}
+
+	s := view.Service(t.ServiceID)
+	return s != nil && s.SleepAfter() == 0 && t.IsReplica() && replacesLostTask(view, t)
 }
 
 func isStarting(t *state.Task) bool { return isLive(t) && t.Status.State != swarm.TaskStateRunning }

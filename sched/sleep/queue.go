@@ -85,7 +85,7 @@ func (q *queue) serve(view state.View, usage Usage, now time.Time, decided func(
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(q.waiting)), slices.Collect(maps.Keys(q.awake))) {
 		q.note(decided(name))
 	}
-	r := newRoom(view, usage)
+	r := newRoom(view, usage, now)
 	for name := range q.awake {
 		r.add(decided(name))
 	}

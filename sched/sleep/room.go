@@ -55,7 +55,7 @@ type resident struct {
 	lastUse time.Time
 }
 
-func newRoom(view state.View, usage Usage) *room {
+func newRoom(view state.View, usage Usage, now time.Time) *room {
 	r := &room{spaces: map[string]*space{}}
 	for node, load := range usage.Loads {
 		if load == nil {
@@ -67,6 +67,14 @@ func newRoom(view state.View, usage Usage) *room {
 		for id, used := range load.Tasks {
 			if isLeaving(view, id) {
 				s.leaving += cmp.Or(used.Memory, guessedMemory)
+			}
+		}
+
+		// Nobody has recorded their size, and they come first.
+		for _, t := range view.TasksByNode(node) {
+			if isReturning(view, t, now) {
+				promise := min(load.Total/2, 1<<30)
+				s.free, s.inUse = s.free-promise, s.inUse+promise
 			}
 		}
 		r.spaces[node] = s

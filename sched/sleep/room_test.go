@@ -180,6 +180,25 @@ func TestRoom(t *testing.T) {
 			w.wanted("a", "n", 100)
 			w.want("a:waking@n")
 		},
+		"after a reboot, what never sleeps takes its memory first": func(w cacheWorld) {
+			w.node("n", 300)
+			w.wanted("a", "n", 100)
+			w.idle("b", "n", 0)
+			w.service("b", func(s *state.Service) { delete(s.Spec.Labels, state.LabelSleep) })
+			w.end("b")
+			w.task("b", func(t *state.Task) { t.Stopped = false })
+
+			w.now = w.now.Add(time.Hour)
+			w.put(&state.Task{
+				ID: "b2", ServiceID: "b", Slot: 1, NodeID: "n", DesiredState: swarm.TaskStateRunning, AppliedAt: w.now,
+			})
+			w.want("")
+
+			w.task("b2", func(t *state.Task) { t.Status.State, t.RunningAt = swarm.TaskStateRunning, w.now })
+			w.want("")
+			w.now = w.now.Add(growthTime)
+			w.want("a:waking@n")
+		},
 		"nothing sleeps in vain, and a small stack passes a large one": func(w cacheWorld) {
 			w.node("n", 20)
 			w.idle("b", "n", 20)

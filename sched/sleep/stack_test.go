@@ -93,7 +93,7 @@ func (w *world) decide() {
 	}
 	st.decide()
 	if st.wanted != "" {
-		newRoom(st.view, st.usage).admit(st)
+		newRoom(st.view, st.usage, st.now).admit(st)
 	}
 	w.next = st.next
 	if len(st.ops) > 0 {
