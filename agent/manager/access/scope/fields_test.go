@@ -117,7 +117,8 @@ func TestOtherFields(t *testing.T) {
 			ShareData Inactive Seen Stayed Commit`},
 		{state.NodeCheck{}, `Paths Tasks Images Volumes Devices`}, // agent/apiserver drops Devices
 		{sitespec.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
-			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate Public`},
+			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody Rate Public
+			Passive`},
 	} {
 		for _, field := range reflect.VisibleFields(reflect.TypeOf(c.value)) {
 			if !field.Anonymous && !slices.Contains(strings.Fields(c.decided), field.Name) {
