@@ -112,4 +112,10 @@ func TestOrder(t *testing.T) {
 
 	n.Do(t, "stack", "rm", "shop")
 	expect("stack rm", stops)
+
+	n.Do(t, "deploy", "--wait", "-c", file, "shop")
+	expectStart("another deploy")
+	n.Do(t, "service", "rm", "shop_web") // as far as an interrupted command gets
+	n.Do(t, "stack", "rm", "shop")
+	expect("a repeated stack rm", stops)
 }

@@ -34,17 +34,16 @@ func (r *stackRemoval) addServices(ctx context.Context, services []swarm.Service
 	}
 
 	for i, s := range services {
-		var first []string
-		for _, other := range services[:i] {
-			if slices.Contains(dependents[s.ID], other.Spec.Name) {
-				first = append(first, other.ID)
-			}
+		// An interrupted command may have removed a dependent, whose name its tasks no longer tell.
+		stopsFirst := func(id string) bool {
+			at := slices.IndexFunc(services, func(other swarm.Service) bool { return other.ID == id })
+			return at < 0 || (at < i && slices.Contains(dependents[s.ID], services[at].Spec.Name))
 		}
-		if len(first) > 0 {
+		if len(dependents[s.ID]) > 0 {
 			if err := r.send(ctx); err != nil {
 				return err
 			}
-			r.awaitStop(patience, first)
+			r.awaitStop(patience, stopsFirst)
 		}
 
 		r.add(objectRemoval{kind: "service", name: s.Spec.Name, id: s.ID})
@@ -52,11 +51,11 @@ func (r *stackRemoval) addServices(ctx context.Context, services []swarm.Service
 	return nil
 }
 
-// awaitStop waits until no task of the services with these IDs is running, or until ctx ends. It gives up after any
+// awaitStop waits until no task is running whose service's ID stopsFirst, or until ctx ends. It gives up after any
 // failure, because the stack has to go even if its order cannot be kept.
-func (r *stackRemoval) awaitStop(ctx context.Context, services []string) {
+func (r *stackRemoval) awaitStop(ctx context.Context, stopsFirst func(service string) bool) {
 	runs := func(t swarm.Task) bool {
-		return t.Status.State == swarm.TaskStateRunning && slices.Contains(services, t.ServiceID)
+		return t.Status.State == swarm.TaskStateRunning && stopsFirst(t.ServiceID)
 	}
 
 	for len(r.failed) == 0 {
