@@ -193,7 +193,7 @@ func replacesLostTask(view state.View, t *state.Task) bool {
 func isReturning(view state.View, t *state.Task, now time.Time) bool {
 	isGrowing := now.Sub(t.RunningAt) < growthTime
 	if isStarting(t) {
-		isGrowing = now.Sub(t.AppliedAt) < stallTime
+		isGrowing = t.AppliedAt.IsZero() || now.Sub(t.AppliedAt) < stallTime // zero until its node has accepted it
 	}
 	if !isLive(t) || !isGrowing {
 		return false

@@ -189,9 +189,7 @@ func TestRoom(t *testing.T) {
 			w.task("b", func(t *state.Task) { t.Stopped = false })
 
 			w.now = w.now.Add(time.Hour)
-			w.put(&state.Task{
-				ID: "b2", ServiceID: "b", Slot: 1, NodeID: "n", DesiredState: swarm.TaskStateRunning, AppliedAt: w.now,
-			})
+			w.put(&state.Task{ID: "b2", ServiceID: "b", Slot: 1, NodeID: "n", DesiredState: swarm.TaskStateRunning})
 			w.want("")
 
 			w.task("b2", func(t *state.Task) { t.Status.State, t.RunningAt = swarm.TaskStateRunning, w.now })
