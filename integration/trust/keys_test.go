@@ -45,7 +45,7 @@ const (
 		.volumes.bind.{create_host_path propagation recursive selinux}
 		.triggers.{manual schedule.concurrency schedule.missed_fires} .x-timeout .x-mount .x-safe-deploys .x-sleep
 		.x-web.{port http strip h2c log standby tls sticky compress hsts default dns timeout allow status max_body}
-		.x-web.{rate public} .devices.permissions
+		.x-web.{rate public passive} .devices.permissions
 		.x-copies.{count every keep pause failover max-age outside-every outside-keep wal} .x-backup`
 
 	// localKeys are used only where the file is read. The files and variables that they name have secrets.
