@@ -76,7 +76,7 @@ func (g *memoryGuard) free(ctx context.Context, total, available int64) {
 type candidate struct {
 	*ctr
 	score int
-	// used is the memory that its end would free, in bytes, with that of its shim and runtime.
+	// used is how many bytes killing it would free, including its shim and runtime.
 	used int64
 }
 

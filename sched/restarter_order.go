@@ -79,7 +79,9 @@ func takenFromPlace(s *serviceInfo, t *state.Task) *state.Task {
 		if byAge(before, t) >= 0 {
 			continue
 		}
-		if t.Hook || live(before) || before.Stopped || endedItself(before) || !sameRun(before, t) {
+
+		hasOtherCause := before.Stopped || endedItself(before) || !sameRun(before, t)
+		if t.Hook || live(before) || hasOtherCause {
 			return nil
 		}
 		return before

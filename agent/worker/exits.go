@@ -25,7 +25,9 @@ func (r *runner) mayFinish() bool {
 // awaitsServer reports whether the task's restart or its stack's sleep depends on its turning out to be a server.
 func (r *runner) awaitsServer() bool {
 	t := r.task()
-	return (t.MayFinish() || (t.CanSleep && t.MayBeCommand())) && !state.ObservedOf(r.status).Served
+	holdsStackAwake := t.CanSleep && t.MayBeCommand()
+	isServer := state.ObservedOf(r.status).Served
+	return (t.MayFinish() || holdsStackAwake) && !isServer
 }
 
 // lookForServer records in the status that a running task is a server, if that matters.

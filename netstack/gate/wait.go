@@ -17,7 +17,7 @@ const (
 	MaxWaiting = 1024
 )
 
-// The errors of Gate.Wait, besides that of its context.
+// Gate.Wait returns these errors, or its context's.
 var (
 	ErrCrowded  = errors.New("too many clients wait for the service to start")
 	ErrTimeout  = errors.New("the service has not started in time")
@@ -33,7 +33,7 @@ type queue struct {
 	closed, closedAfterData list.List
 }
 
-// place is that of one client in a queue.
+// place is one client's entry in a queue.
 type place struct {
 	opened <-chan struct{}
 	lost   chan struct{} // closed when the client has to yield

@@ -15,5 +15,6 @@
 // footprint.go says what a stack needs and holds.
 //
 // stack.decide is a function of the store, the nodes' Usage and the time, so a new leader continues where the last one
-// stopped. Keeper calls it for the stacks in which something has changed or is due.
+// stopped, except that it does not know the order of the queue. Keeper calls it for the stacks in which something has
+// changed or is due.
 package sleep

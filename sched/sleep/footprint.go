@@ -105,7 +105,8 @@ func (st *stack) nodesFor(p part) (nodes []string) {
 	}
 
 	for _, n := range st.view.Nodes() {
-		if n != last && takesIt(n) && (last == nil || isAlike(n, last)) {
+		isLikeLast := last == nil || isAlike(n, last)
+		if n != last && takesIt(n) && isLikeLast {
 			nodes = append(nodes, n.ID)
 		}
 	}

@@ -51,7 +51,8 @@ type term struct {
 	watched map[string]bool
 }
 
-// Run runs for one term. It needs no timer and does no work while nothing changes, and no stack is about to sleep.
+// Run runs for one term. It does no work while nothing changes, no stack is about to sleep or waits for room, and no
+// node lacks memory.
 func (k Keeper) Run(ctx context.Context) error {
 	k.Logger = cmp.Or(k.Logger, slog.New(slog.DiscardHandler)).With("component", "sleep")
 	t := &term{Keeper: k, wake: make(chan struct{}, 1), due: map[string]time.Time{}, watched: map[string]bool{}}

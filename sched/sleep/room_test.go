@@ -41,7 +41,7 @@ func (w cacheWorld) node(id string, free int64) {
 	w.usage.Loads[id] = load
 }
 
-// idle adds a stack that is awake. Its client has left after that of the stack before.
+// idle adds a stack that is awake. It was used later than those added before it.
 func (w cacheWorld) idle(name, node string, size int64) {
 	w.addService(name)
 	w.service(name, func(s *state.Service) {
